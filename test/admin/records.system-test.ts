@@ -1,7 +1,5 @@
 /** Changes that operators make at run time reach all instances, and survive restarts. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Upstream } from '../support/clients/http.ts';
@@ -9,6 +7,7 @@ import { startUpstream } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -37,11 +36,10 @@ describe('a customer', () => {
   let folder: string;
   before(async () => {
     upstream = await startUpstream();
-    folder = mkdtempSync(join(tmpdir(), 'sluice-records-'));
+    folder = temporaryFolder('records');
   });
   after(async () => {
     await upstream.close();
-    rmSync(folder, { recursive: true });
   });
 
   const start = (name: string, shared: object): Promise<RunningApp> =>

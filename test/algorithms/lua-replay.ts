@@ -3,8 +3,7 @@
  * argument.
  */
 import assert from 'node:assert/strict';
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Redis } from 'ioredis';
@@ -14,6 +13,7 @@ import type { LuaScript } from '../../src/redis/lua-script.ts';
 import { LUA_DIRECTORY, loadScript } from '../../src/redis/lua-script.ts';
 import type { Step } from '../support/algorithms/history.ts';
 import { slidingStateOf, stateOf, textOf } from '../support/algorithms/history.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import type { PermitStep } from './permits.ts';
 
@@ -168,12 +168,8 @@ function textOfBinary(value: Buffer, policy: WindowedPolicy): string {
 
 /** The loader resolves includes relative to the script, so it is copied next to them. */
 function loadTestScript(name: string): LuaScript {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-lua-'));
-  try {
-    cpSync(join(LUA_DIRECTORY, 'include'), join(directory, 'include'), { recursive: true });
-    cpSync(fileURLToPath(new URL('./lua/', import.meta.url)), directory, { recursive: true });
-    return loadScript(name, directory);
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
+  const directory = temporaryFolder('lua');
+  cpSync(join(LUA_DIRECTORY, 'include'), join(directory, 'include'), { recursive: true });
+  cpSync(fileURLToPath(new URL('./lua/', import.meta.url)), directory, { recursive: true });
+  return loadScript(name, directory);
 }

@@ -1,14 +1,5 @@
 import assert from 'node:assert/strict';
-import {
-  mkdirSync,
-  mkdtempSync,
-  renameSync,
-  rmSync,
-  symlinkSync,
-  unlinkSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, renameSync, rmSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
@@ -19,6 +10,7 @@ import { SluiceError } from '../../src/base/errors.ts';
 import { describeFolder, FileWatcher } from '../../src/base/file-watcher.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -40,7 +32,7 @@ async function watched(
     prepare,
   }: { clock?: Clock; pollMs?: number; prepare?: (directory: string) => void } = {},
 ): Promise<Watched> {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-reload-'));
+  const directory = temporaryFolder('reload');
   const file = join(directory, 'sluice.yaml');
   if (prepare === undefined) writeFileSync(file, 'one');
   else prepare(directory);
@@ -65,7 +57,6 @@ async function watched(
   });
   t.after(async () => {
     await watcher.close();
-    rmSync(directory, { recursive: true, force: true });
   });
   await watcher.start();
   const untilSeen = async (count: number): Promise<void> => {
@@ -155,8 +146,7 @@ test('a change between loading and watching is not lost', async (t) => {
 
 test('polling finds changes that the watcher misses', async (t) => {
   const clock = new VirtualClock();
-  const elsewhere = mkdtempSync(join(tmpdir(), 'sluice-target-'));
-  t.after(() => rmSync(elsewhere, { recursive: true }));
+  const elsewhere = temporaryFolder('target');
   const target = join(elsewhere, 'real.yaml');
   const { seen, watcher, untilSeen } = await watched(t, {
     clock,
@@ -193,8 +183,7 @@ test('a replaced directory is watched again', async (t) => {
 });
 
 test('changes are handled one at a time, and watching continues after an error', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-reload-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryFolder('reload');
   const file = join(directory, 'c.yaml');
   writeFileSync(file, 'one');
   const events: string[] = [];
@@ -227,7 +216,7 @@ test('changes are handled one at a time, and watching continues after an error',
 });
 
 test('new, changed and removed files of a folder are detected, also behind links', async (t) => {
-  const root = mkdtempSync(join(tmpdir(), 'sluice-reload-'));
+  const root = temporaryFolder('reload');
   for (const version of ['1', '2'])
     configMap(mkdirSync(join(root, version), { recursive: true }) ?? root, 'a', version);
   symlinkSync('1', join(root, 'current'));
@@ -245,7 +234,6 @@ test('new, changed and removed files of a folder are detected, also behind links
   const watcher = new FileWatcher({ ...common, file, text: describeFolder(file), onChange });
   t.after(async () => {
     await watcher.close();
-    rmSync(root, { recursive: true, force: true });
   });
   await watcher.start();
   assert.equal(changes, 0);

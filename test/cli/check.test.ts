@@ -1,12 +1,12 @@
 /** `sluice check`: its output and exit code for valid and invalid files. */
 import assert from 'node:assert/strict';
-import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { copyFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
 import { FIXTURE_ENV } from '../support/inputs/config-fixtures.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 test('a valid file gets one line and exit code 0', () => {
   assert.deepEqual(checkFile('config/sluice.yaml', FIXTURE_ENV), {
@@ -50,9 +50,8 @@ test('values of the chart get one error, with the command that checks them', () 
   }
 });
 
-test('a mistyped configuration is not taken for values of the chart', (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-check-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+test('a mistyped configuration is not taken for values of the chart', () => {
+  const directory = temporaryFolder('check');
   const file = join(directory, 'values.yaml');
   for (const text of [
     'routes: [{ respond: {} }]\nconfig: { a: 1 }\nreplicaCount: 3',
@@ -75,9 +74,8 @@ describe('sluice check', { concurrency: 3 }, () => {
     assert.deepEqual(await runSluice(['check', file], { env }), { code: 0, stdout, stderr: '' });
   });
 
-  it('reads sluice.yaml in the working directory, and fails if there is none', async (t) => {
-    const cwd = mkdtempSync(join(tmpdir(), 'sluice-check-'));
-    t.after(() => rmSync(cwd, { recursive: true }));
+  it('reads sluice.yaml in the working directory, and fails if there is none', async () => {
+    const cwd = temporaryFolder('check');
 
     const missing = await runSluice(['check'], { cwd });
     assert.equal(missing.code, 1);

@@ -1,18 +1,17 @@
 /** Runs Sluice as a worker of `node:cluster`, as the cluster mode of PM2 does. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, it } from 'node:test';
+import { it } from 'node:test';
 import {
   ANY_PORTS,
   MAIN_FILE,
   runSluice,
   startGateway,
 } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-cluster-mode-'));
-after(() => rmSync(folder, { recursive: true }));
+const folder = temporaryFolder('cluster-mode');
 
 const manager = join(folder, 'manager.mjs');
 writeFileSync(

@@ -1,15 +1,14 @@
 /** Bugs in real processes and threads, which a module adds before the program starts. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-crash-'));
-after(() => rmSync(folder, { recursive: true }));
+const folder = temporaryFolder('crash');
 
 const FRAME = /at (?:\w+\.)?bug .*\.mjs:\d+:\d+/;
 const CONFIG = {

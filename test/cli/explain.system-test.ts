@@ -1,12 +1,12 @@
 /** `sluice explain`: what it prints about a request, without a running instance. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import type { ExplainFlags } from '../../src/cli/explain.ts';
 import { explainCommand } from '../../src/cli/explain.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const env = { SLUICE_ADMIN_TOKEN: 'a-token-long-enough', SLUICE_REDIS_URL: 'redis://127.0.0.1:1' };
 const API_KEYS = 'config/examples/api-keys.yaml';
@@ -52,9 +52,8 @@ describe('sluice explain', { concurrency: 3 }, () => {
     );
   });
 
-  it('finds blocked and exempt clients', async (t) => {
-    const folder = mkdtempSync(join(tmpdir(), 'sluice-explain-'));
-    t.after(() => rmSync(folder, { recursive: true }));
+  it('finds blocked and exempt clients', async () => {
+    const folder = temporaryFolder('explain');
     const config = join(folder, 'sluice.yaml');
     const limits = '{ all: { key: ip, rate: 1/1m } }';
     writeFileSync(
@@ -70,9 +69,8 @@ describe('sluice explain', { concurrency: 3 }, () => {
     assert.match(await from('10.0.0.2'), /does not apply: the client is exempt/);
   });
 
-  it('reads sluice.yaml in the working directory by default', async (t) => {
-    const cwd = mkdtempSync(join(tmpdir(), 'sluice-explain-'));
-    t.after(() => rmSync(cwd, { recursive: true }));
+  it('reads sluice.yaml in the working directory by default', async () => {
+    const cwd = temporaryFolder('explain');
     const missing = await runSluice(['explain', 'http://a/'], { cwd });
     assert.equal(missing.code, 1);
     assert.match(missing.stderr, /^sluice: sluice\.yaml does not exist .*--config FILE URL\)\n$/);
@@ -100,8 +98,7 @@ describe('sluice explain', { concurrency: 3 }, () => {
         sharings.map((sharing) => [sharing, { key: 'ip', rate: '9/1m', sharing }]),
       ),
     };
-    const folder = mkdtempSync(join(tmpdir(), 'sluice-explain-'));
-    after(() => rmSync(folder, { recursive: true }));
+    const folder = temporaryFolder('explain');
     const file = join(folder, 'sluice.yaml');
     writeFileSync(file, JSON.stringify(config));
     const { stdout, stderr } = await runSluice(['explain', '--config', file, 'http://localhost/']);

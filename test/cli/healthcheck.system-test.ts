@@ -1,10 +1,9 @@
 /** `sluice healthcheck` for an instance that runs, drains, hangs or is down. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { request, startUpstream } from '../support/clients/http.ts';
@@ -12,6 +11,7 @@ import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const config = (admin: object, upstream = 'http://127.0.0.1:1'): object => ({
@@ -63,8 +63,7 @@ describe('sluice healthcheck of a running instance', { concurrency: 3 }, () => {
 });
 
 describe('sluice healthcheck --config', { concurrency: 3 }, () => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-healthcheck-'));
-  after(() => rmSync(dir, { recursive: true }));
+  const dir = temporaryFolder('healthcheck');
 
   it('reads the address from the file, even if the instance has rejected the file', async () => {
     const port = await freePort();

@@ -1,10 +1,9 @@
 /** `sluice run` without a configuration file, and started by npm. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -15,6 +14,7 @@ import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const FREE_PORTS = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];
@@ -105,13 +105,12 @@ describe('sluice run', { concurrency: 3 }, () => {
     assert.equal(await gateway.stop(), 0);
   });
 
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-npx-'));
+  const dir = temporaryFolder('npx');
   mkdirSync(join(dir, 'node_modules/.bin'), { recursive: true });
   symlinkSync(
     fileURLToPath(new URL('../../bin/sluice.cjs', import.meta.url)),
     join(dir, 'node_modules/.bin/sluice'),
   );
-  after(() => rmSync(dir, { recursive: true }));
 
   const programs: Record<string, { program: string[]; cwd?: string }> = {
     'npm run start --': { program: ['/bin/sh', '-c', 'shift && exec npm start -- "$@"', 'sh'] },

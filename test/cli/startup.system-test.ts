@@ -3,14 +3,13 @@
  * must stay unloaded.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { FROM_SOURCES, runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'sluice-startup-'));
-after(() => rmSync(dir, { recursive: true }));
+const dir = temporaryFolder('startup');
 
 /**
  * Writes the packages that a process has loaded to the file `LOADED` when it exits; `fetch` is the

@@ -3,15 +3,14 @@
  * more.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, it } from 'node:test';
+import { it } from 'node:test';
 import { suggestCommand } from '../../src/cli/suggest.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'sluice-suggest-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryFolder('suggest');
 
 const log = join(dir, 'access.log');
 const times = Array.from({ length: 212 }, (_, client) => {

@@ -1,16 +1,15 @@
 /** The log of `sluice run` on a terminal. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { inTerminal } from '../support/instances/terminal.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-terminal-'));
-after(() => rmSync(folder, { recursive: true }));
+const folder = temporaryFolder('terminal');
 
 /** Returns the line that a terminal shows for one request. */
 async function lineOfRequest(workers: number, format: string): Promise<string> {

@@ -1,12 +1,12 @@
 /** Help, version and usage errors of the command line. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { commandLine } from '../../src/cli/command-line.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const { version } = JSON.parse(
   readFileSync(new URL('../../package.json', import.meta.url), 'utf8'),
@@ -225,15 +225,11 @@ describe('sluice run with an invalid file: exit code 1', { concurrency: 3 }, () 
   });
 
   it('reads sluice.yaml in the working directory by default', async () => {
-    const cwd = mkdtempSync(join(tmpdir(), 'sluice-run-'));
-    try {
-      writeFileSync(join(cwd, 'sluice.yaml'), 'listen: nowhere\n');
-      const { code, stderr } = await runSluice(['run'], { cwd });
-      assert.equal(code, 1);
-      assert.match(stderr, /^sluice\.yaml:1:9: "nowhere" is not a valid address/m);
-    } finally {
-      rmSync(cwd, { recursive: true, force: true });
-    }
+    const cwd = temporaryFolder('run');
+    writeFileSync(join(cwd, 'sluice.yaml'), 'listen: nowhere\n');
+    const { code, stderr } = await runSluice(['run'], { cwd });
+    assert.equal(code, 1);
+    assert.match(stderr, /^sluice\.yaml:1:9: "nowhere" is not a valid address/m);
   });
 });
 

@@ -1,14 +1,13 @@
 /** What `sluice check` and `sluice explain` show of `wait`, `follow`, `fair` and `priority`. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, it } from 'node:test';
+import { it } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-waiting-'));
-after(() => rmSync(folder, { recursive: true }));
+const folder = temporaryFolder('waiting');
 
 const file = join(folder, 'sluice.yaml');
 const config = {

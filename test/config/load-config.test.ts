@@ -1,7 +1,6 @@
 /** Tests the defaults, the normalized values and the errors of loaded configurations. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
@@ -10,6 +9,7 @@ import { loadConfig, loadConfigFile, MAX_CONFIG_BYTES } from '../../src/config/l
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { upstreamSettings } from '../../src/config/schema/upstreams.ts';
 import { SMALL } from '../support/inputs/config-fixtures.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 function errorsOf(text: string, env: Record<string, string> = {}): string[] {
   const result = loadConfig(text, 'f', env);
@@ -244,9 +244,8 @@ test('names such as constructor are valid', () => {
   assert.deepEqual(placesOf(`__proto__: {}\n${SMALL}`), ['1:1']);
 });
 
-test('a missing file, a directory and a file that is too large are errors, not exceptions', (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-config-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+test('a missing file, a directory and a file that is too large are errors, not exceptions', () => {
+  const directory = temporaryFolder('config');
   const errorsIn = (file: string): string[] => {
     const result = loadConfigFile(file, {});
     return 'errors' in result

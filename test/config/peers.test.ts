@@ -1,7 +1,6 @@
 /** The `peers` and `etcd` blocks, and the files that they name. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
@@ -9,6 +8,7 @@ import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { diffConfigs, planReload } from '../../src/config/plan-reload.ts';
 import { SMALL } from '../support/inputs/config-fixtures.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const PEERS = { listen: '127.0.0.1:7946', discovery: { dns: 'peers.internal' } };
 const ETCD = { endpoints: ['http://10.0.0.1:2379'], keyPrefix: 'shop' };
@@ -68,9 +68,8 @@ test('peers behind a DNS name use the advertised port, unless the name has one',
   }
 });
 
-test('a peer list is relative to the folder of the configuration, and must exist', (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-peers-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+test('a peer list is relative to the folder of the configuration, and must exist', () => {
+  const directory = temporaryFolder('peers');
   writeFileSync(join(directory, 'hosts'), '');
   mkdirSync(join(directory, 'folder'));
   const of = (file: string) => ({ peers: { ...PEERS, discovery: { file } } });

@@ -1,12 +1,10 @@
 /** Tests the configuration that is built from flags instead of a file. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
 import type { QuickFlags } from '../../src/config/quick-config.ts';
 import { loadFromFlags } from '../../src/runtime/config-source.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const DROP_IN = { upstream: 'http://localhost:3000', limit: '100/1m' };
 
@@ -260,9 +258,8 @@ test('the address for Envoy requires its limits', () => {
   assert.match(errors.join(), /^--envoy-config: /);
 });
 
-test('a folder without limits causes a warning, because all requests are allowed', (t) => {
-  const envoyConfig = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
-  t.after(() => rmSync(envoyConfig, { recursive: true }));
+test('a folder without limits causes a warning, because all requests are allowed', () => {
+  const envoyConfig = temporaryFolder('limits');
   const result = loadFromFlags({ envoyConfig, redis: 'redis://localhost', env: {} });
   assert.deepEqual('warnings' in result && result.warnings, [
     `--envoy-config: there are no limits in ${envoyConfig}, so all requests are allowed`,

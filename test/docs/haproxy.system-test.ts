@@ -1,11 +1,11 @@
 /** Checks the HAProxy configuration in the documentation with HAProxy itself. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { allPages } from '../support/docs/markdown.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { requireServer } from '../support/servers/servers.ts';
 
 const AROUND = `defaults
@@ -20,9 +20,8 @@ frontend in
 
 `;
 
-it('haproxy accepts every haproxy block without warnings', (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-docs-haproxy-'));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
+it('haproxy accepts every haproxy block without warnings', () => {
+  const dir = temporaryFolder('docs-haproxy');
   const shown = allPages().flatMap(({ path, blocks }) =>
     blocks
       .filter(({ info }) => info === 'haproxy')

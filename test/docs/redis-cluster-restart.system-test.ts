@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
@@ -13,6 +12,7 @@ import { readRecipe } from '../support/docs/markdown.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { redisCli } from '../support/servers/redis-cli.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -24,7 +24,7 @@ const ADMIN_PASSWORD = 'NEW_PASSWORD';
 /** A server that runs with the `redis.conf` of the guide. */
 class GuideNode {
   readonly port: number;
-  readonly #directory = mkdtempSync(join(tmpdir(), 'sluice-redis-guide-'));
+  readonly #directory = temporaryFolder('redis-guide');
   #server: ChildProcess | undefined;
 
   constructor(port: number) {

@@ -1,15 +1,14 @@
 /** Runs the commands of docs/guides/set-up-redis.md for a local Cluster, on free ports. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { it } from 'node:test';
 import { request, startUpstream } from '../support/clients/http.ts';
 import { readSections } from '../support/docs/markdown.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -30,7 +29,7 @@ it('the guide starts a local Cluster, in which Sluice counts, and stops it', asy
   const programs = [requireServer('redis-server'), requireServer('redis-cli')];
   const [startShards, runSluice, stopShards] = await readCommands();
   assert.ok(startShards && runSluice && stopShards);
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-local-cluster-'));
+  const dir = temporaryFolder('local-cluster');
   const path = [...programs.map(dirname), process.env['PATH']].join(':');
   const env = { ...process.env, PATH: path, TMPDIR: dir };
 
@@ -45,7 +44,6 @@ it('the guide starts a local Cluster, in which Sluice counts, and stops it', asy
   stderr.resume();
   t.after(() => {
     if (!stderr.readableEnded) process.kill(-pid, 'SIGKILL');
-    rmSync(dir, { recursive: true });
   });
   assert.deepEqual(await once(shell, 'exit'), [0, null]);
 

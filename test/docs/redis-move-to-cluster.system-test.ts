@@ -1,14 +1,12 @@
 /** Runs the commands of the guide that back up a single Redis and move it to a cluster. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtempDisposableSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { readPage } from '../support/docs/markdown.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
@@ -125,14 +123,14 @@ async function assertNothingIsLost(redis: object, directory: string): Promise<vo
 }
 
 it('restores customers, quotas and usage from a snapshot', async () => {
-  using temporary = mkdtempDisposableSync(join(tmpdir(), 'sluice-snapshot-'));
+  const temporary = temporaryFolder('snapshot');
   await using source = await startRedis({ args: [...WITH_AOF, ...QUICK_SNAPSHOT] });
-  await useAndBackUp(source, temporary.path);
+  await useAndBackUp(source, temporary);
 
   const steps = /start Redis on that file with `(.+?)`.* Then run `(.+?)`/;
   const [, flags, command] = steps.exec(readPage(GUIDE).text) ?? [];
   assert.ok(flags && command, 'the guide does not say how to restore a snapshot');
-  const args = ['--dir', temporary.path, ...WITH_AOF, ...flags.split(' ')];
+  const args = ['--dir', temporary, ...WITH_AOF, ...flags.split(' ')];
   await using restored = await startRedis({ args });
   await restored.cli(...command.split(' '));
   await eventually('Redis has written its AOF', async () => {
@@ -148,22 +146,22 @@ it('restores customers, quotas and usage from a snapshot', async () => {
 });
 
 it('copies customers, quotas and usage to a cluster, and leaves them in the source', async () => {
-  using temporary = mkdtempDisposableSync(join(tmpdir(), 'sluice-move-'));
+  const temporary = temporaryFolder('move');
   await using source = await startRedis({ args: [...WITH_AOF, ...QUICK_SNAPSHOT] });
   await using cluster = await startRedisCluster({ replicas: 0, args: WITH_AOF });
   await source.cli('SET', 'other:key', 'value', 'EX', '86400');
   await source.cli('-n', '1', 'SET', 'other:database', 'value');
   for (const node of cluster.nodes) await node.cli('CONFIG', 'SET', 'requirepass', NEW_PASSWORD);
-  await useAndBackUp(source, temporary.path);
+  await useAndBackUp(source, temporary);
 
   const [clusterNode] = cluster.nodes;
   assert.ok(clusterNode);
-  await runBlock('--cluster import', { directory: temporary.path, source, clusterNode });
+  await runBlock('--cluster import', { directory: temporary, source, clusterNode });
 
   const ttlOf = (key: string) => clusterNode.cli('-c', '-a', NEW_PASSWORD, 'TTL', key);
   assert.ok(Number(await ttlOf('other:key')) > 0, 'another prefix is copied with its TTL');
   assert.equal(await ttlOf('other:database'), '-2', 'another database is not copied');
   const urls = cluster.nodes.map(({ url }) => url);
-  await assertNothingIsLost({ cluster: urls, password: NEW_PASSWORD }, temporary.path);
-  await assertNothingIsLost({ url: source.url, password: OLD_PASSWORD }, temporary.path);
+  await assertNothingIsLost({ cluster: urls, password: NEW_PASSWORD }, temporary);
+  await assertNothingIsLost({ url: source.url, password: OLD_PASSWORD }, temporary);
 });

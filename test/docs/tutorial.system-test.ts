@@ -1,7 +1,6 @@
 /** Types the commands of the tutorial into a shell, on free ports, and compares their output. */
 import assert from 'node:assert/strict';
-import { appendFileSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, rmSync, symlinkSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { it } from 'node:test';
@@ -9,6 +8,7 @@ import type { Block } from '../support/docs/markdown.ts';
 import { ROOT, readSections } from '../support/docs/markdown.ts';
 import { spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { requireServer } from '../support/servers/servers.ts';
 
 const PAGE = 'docs/tutorial/README.md';
@@ -17,7 +17,7 @@ const END_OF_OUTPUT = 'end of the output';
 
 /** A shell in an empty folder, with the `sluice` command. Its jobs end when it is disposed. */
 function startShell() {
-  const home = mkdtempSync(join(tmpdir(), 'sluice-tutorial-'));
+  const home = temporaryFolder('tutorial');
   symlinkSync(join(ROOT, 'bin/sluice.cjs'), join(home, 'sluice'));
   const programs = [home, dirname(process.execPath), dirname(requireServer('redis-server'))];
   const child = spawnOwned('bash', [], {

@@ -4,8 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { startUpstream } from '../support/clients/http.ts';
@@ -14,6 +13,7 @@ import { startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import type { Network, NetworkHost } from '../support/machine/network.ts';
 import { configureHost, noNetwork, startNetwork } from '../support/machine/network.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startEtcd } from '../support/servers/etcd.ts';
 import { startReadyServer } from '../support/servers/ready-server.ts';
 import { requireServer } from '../support/servers/servers.ts';
@@ -66,7 +66,7 @@ async function startLeaders(stack: AsyncDisposableStack, network: Network): Prom
 
 /** Starts a redis-server on port 6379 of a host, with these lines as its configuration. */
 function startRedisOn(host: NetworkHost, lines: readonly string[], ...flags: readonly string[]) {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-redis-'));
+  const dir = temporaryFolder('redis');
   const file = join(dir, 'redis.conf');
   writeFileSync(file, ['port 6379', 'protected-mode no', ...lines, ''].join('\n'));
   return startReadyServer({

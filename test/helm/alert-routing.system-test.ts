@@ -1,12 +1,12 @@
 /** The values with which a team fits the chart's alerts to its routing. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { stringify } from 'yaml';
 import { at, render } from '../support/helm/chart.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { requireServer } from '../support/servers/servers.ts';
 
 interface Rule {
@@ -60,9 +60,8 @@ it('without any alert, the recording rules stay, and no group is empty', async (
   );
 });
 
-it('with the label cluster, the alert on fallbacks still fires through a short gap', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-alerts-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+it('with the label cluster, the alert on fallbacks still fires through a short gap', async () => {
+  const folder = temporaryFolder('alerts');
   const groups = await groupsWith({ additionalRuleLabels: { cluster: 'prod' } });
   // Fallbacks go on for ten minutes, and then pause.
   const series = 'sluice_fallback_decisions_total{job="sluice",limit="api",policy="local"}';

@@ -3,8 +3,7 @@
  * objects, and Sluice accepts the configuration.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
@@ -12,6 +11,7 @@ import type { Manifest, Rendered } from '../support/helm/chart.ts';
 import { at, CHART, ciFiles, configOf, container, helm, render } from '../support/helm/chart.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates, withFiles } from '../support/inputs/certificates.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { typeErrors, validate } from './kubernetes-types.ts';
 
 const SHARINGS = [
@@ -54,7 +54,7 @@ function environment(
 describe('values for each sharing strategy', { concurrency: 2 }, () => {
   const files = ciFiles();
   const rendered = new Map<string, Rendered>();
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-chart-'));
+  const dir = temporaryFolder('chart');
   let certificates: Certificates;
   before(async () => {
     certificates = await createCertificates();
@@ -65,7 +65,6 @@ describe('values for each sharing strategy', { concurrency: 2 }, () => {
   });
   after(() => {
     certificates.remove();
-    rmSync(dir, { recursive: true, force: true });
   });
 
   it('exist', () =>

@@ -1,16 +1,15 @@
 /** What users of other charts expect: names, subcharts, other autoscalers, and dual stack. */
 import assert from 'node:assert/strict';
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse, stringify } from 'yaml';
 import { at, CHART, configOf, helm, render } from '../support/helm/chart.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 describe('the chart', { concurrency: 2 }, () => {
-  it('works as a subchart with conditions and aliases', async (t) => {
-    const chart = mkdtempSync(join(tmpdir(), 'sluice-parent-'));
-    t.after(() => rmSync(chart, { recursive: true }));
+  it('works as a subchart with conditions and aliases', async () => {
+    const chart = temporaryFolder('parent');
     const on = { enabled: true, metrics: { serviceMonitor: { enabled: true } } };
     const values = {
       publicApi: on,

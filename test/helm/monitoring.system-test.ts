@@ -4,20 +4,12 @@
  */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { stringify } from 'yaml';
 import { at, CHART, list, render } from '../support/helm/chart.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { typeErrors, validate } from './kubernetes-types.ts';
 
@@ -41,7 +33,7 @@ const DASHBOARD = { title: 'Overview', panels: [{ legend: '{{limit}}', lines: 'a
 const ON = { metrics: { prometheusRule: { enabled: true }, dashboards: { enabled: true } } };
 
 describe('rules and dashboards', () => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-chart-copy-'));
+  const dir = temporaryFolder('chart-copy');
   const chart = join(dir, 'sluice');
   before(() => {
     cpSync(CHART, chart, { recursive: true });
@@ -57,7 +49,6 @@ describe('rules and dashboards', () => {
     writeFileSync(join(chart, 'dashboards/overview.json'), JSON.stringify(DASHBOARD, undefined, 2));
     writeFileSync(join(chart, 'dashboards/limits.json'), JSON.stringify(DASHBOARD));
   });
-  after(() => rmSync(dir, { recursive: true, force: true }));
 
   it('are copied unchanged', async () => {
     const rendered = await render({ chart, values: ON, release: 'r'.repeat(53) });

@@ -1,12 +1,12 @@
 /** Runs `start.sh` of the Redis Cluster example in the shell of BusyBox, as its pods do. */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Duplex } from 'node:stream';
 import { parseAllDocuments } from 'yaml';
 import { end, spawnOwned } from '../support/machine/child.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { redisCli } from '../support/servers/redis-cli.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -35,7 +35,7 @@ alias redis-cli=local_cli
 
 /** A node that keeps its port and its volume when it starts again with another IP address. */
 export class RedisPod implements AsyncDisposable {
-  readonly volume = mkdtempSync(join(tmpdir(), 'sluice-redis-pod-'));
+  readonly volume = temporaryFolder('redis-pod');
   readonly port: number;
   #running: { server: ChildProcess; loop: Duplex } | undefined;
 

@@ -1,21 +1,20 @@
 /** Files of IP addresses in the options of the library. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
 import { createRequire } from 'node:module';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import { request, startUpstream } from '../support/clients/http.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 /** Express has no types. */
 const express = createRequire(import.meta.url)('express');
 
 it('trusts and excepts the addresses in files, and follows their changes', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-lists-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryFolder('lists');
   const proxies = join(directory, 'proxies.txt');
   const crawlers = join(directory, 'crawlers.txt');
   writeFileSync(proxies, '127.0.0.1');

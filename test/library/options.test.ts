@@ -1,7 +1,6 @@
 /** Tests how the library reads options and configuration files. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { Redis } from 'ioredis';
@@ -10,6 +9,7 @@ import type { Setting, Settings } from '../../src/config/setting.ts';
 import { readOptions } from '../../src/library/options.ts';
 import type { Logger, RedisClient } from '../../src/library/types/index.d.ts';
 import { readPage } from '../support/docs/markdown.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const REDIS = 'redis://127.0.0.1:6379';
 
@@ -223,7 +223,7 @@ describe('the options of a Redis client', () => {
 });
 
 describe('a configuration file', () => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-library-'));
+  const directory = temporaryFolder('library');
   const read = (text: string, env: Record<string, string> = {}) => {
     const path = join(directory, 'sluice.yaml');
     writeFileSync(path, text);
@@ -239,8 +239,7 @@ limits:
   per-client: { key: ip, rate: 100/1m }
 `;
 
-  it('needs neither the secrets nor the certificates of the gateway', (t) => {
-    t.after(() => rmSync(directory, { recursive: true }));
+  it('needs neither the secrets nor the certificates of the gateway', () => {
     const { config, names } = read(GATEWAY, { SLUICE_REDIS_URL: REDIS });
     assert.deepEqual([names, config.redis?.url?.address.port], [['per-client'], 6379]);
     assert.throws(
@@ -314,9 +313,8 @@ describe('circular settings', () => {
     }
   });
 
-  it('are invalid in a file, with the position of the alias', (t) => {
-    const directory = mkdtempSync(join(tmpdir(), 'sluice-options-'));
-    t.after(() => rmSync(directory, { recursive: true }));
+  it('are invalid in a file, with the position of the alias', () => {
+    const directory = temporaryFolder('options');
     const path = join(directory, 'sluice.yaml');
 
     for (const line of [
@@ -332,9 +330,8 @@ describe('circular settings', () => {
     }
   });
 
-  it('are not suspected if an anchor is defined again within its own value', (t) => {
-    const directory = mkdtempSync(join(tmpdir(), 'sluice-options-'));
-    t.after(() => rmSync(directory, { recursive: true }));
+  it('are not suspected if an anchor is defined again within its own value', () => {
+    const directory = temporaryFolder('options');
     const path = join(directory, 'sluice.yaml');
 
     writeFileSync(path, 'limits: &a { one: &a { key: ip, rate: 1/1s }, two: *a }');

@@ -1,12 +1,12 @@
 /** Compiles an application against the published types. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { copyFileSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { copyFileSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { ROOT, readRecipe } from '../support/docs/markdown.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const MANIFEST = {
   exports: { import: { types: './index.d.mts' }, require: { types: './index.d.cts' } },
@@ -60,9 +60,8 @@ declare const limiter: import('sluice-gateway').Limiter;
 ${readRecipe('Options of adapters', 'docs/reference/library.md', 'ts')}
 `;
 
-test('the published types compile strictly, as an ES module and as CommonJS', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-types-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+test('the published types compile strictly, as an ES module and as CommonJS', async () => {
+  const folder = temporaryFolder('types');
   const published = join(folder, 'node_modules/sluice-gateway');
   mkdirSync(published, { recursive: true });
   symlinkSync(join(ROOT, 'node_modules/@types'), join(folder, 'node_modules/@types'));

@@ -1,12 +1,12 @@
 /** Files of IP addresses in all settings that take them, while the files change. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const PROXY = '198.51.100.200';
@@ -14,8 +14,7 @@ const CRAWLER = '66.249.66.1';
 const VISITOR = '203.0.113.1';
 
 async function setup(t: TestContext, { workers = 1, blocked = '' } = {}) {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-lists-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryFolder('lists');
   const replace = (name: string, text: string): void => {
     writeFileSync(join(directory, 'download'), text);
     renameSync(join(directory, 'download'), join(directory, name));

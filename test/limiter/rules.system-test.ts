@@ -1,7 +1,6 @@
 /** Conditions, key parts, a ban and `otherwise` in one configuration, on three processes. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { Reply } from '../support/clients/http.ts';
@@ -9,6 +8,7 @@ import { request, startUpstream } from '../support/clients/http.ts';
 import { buildMmdb, COUNTRIES } from '../support/inputs/mmdb.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -52,8 +52,7 @@ describe('rules on three instances', () => {
   const instances: Gateway[] = [];
 
   before(async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'sluice-rules-'));
-    stack.defer(() => rmSync(folder, { recursive: true }));
+    const folder = temporaryFolder('rules');
     const asnFile = join(folder, 'asn.mmdb');
     writeFileSync(asnFile, buildMmdb(AUTONOMOUS_SYSTEMS));
     const redis = stack.use(await startRedis());

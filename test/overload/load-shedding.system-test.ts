@@ -1,7 +1,6 @@
 /** An instance in a container with a real limit, whose memory is filled by a file that it loads. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
@@ -10,6 +9,7 @@ import { startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { limitMemory, noMemoryLimit } from '../support/machine/memory-limit.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const MIB = 1024 ** 2;
@@ -29,9 +29,8 @@ function paddedDatabase(bytes: number): Buffer {
 
 it('sheds load after loading a large file, and then serves again', {
   skip: noMemoryLimit ?? false,
-}, async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-shedding-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+}, async () => {
+  const folder = temporaryFolder('shedding');
   const file = join(folder, 'country.mmdb');
   writeFileSync(file, paddedDatabase(0));
   const authPort = await freePort();

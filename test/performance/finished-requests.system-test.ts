@@ -11,8 +11,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { closeSync, constants, mkdtempSync, openSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { closeSync, constants, openSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
@@ -22,6 +21,7 @@ import type { Gateway } from '../support/instances/gateway-process.ts';
 import { MAIN_FILE, startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRawUpstream } from '../support/instances/proxy.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -152,8 +152,7 @@ function configOf(upstreamUrl: string, redisUrl: string, collectorUrl: string): 
 }
 
 async function startWithStalledNeighbors(t: TestContext): Promise<Gateway> {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-finished-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryFolder('finished');
   const pipe = join(directory, 'log');
   execFileSync('mkfifo', [pipe]);
   const stalledReader = openSync(pipe, constants.O_RDWR);

@@ -9,12 +9,11 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { createServer as createHttp1Server } from 'node:http';
 import { createServer as createHttp2Server } from 'node:http2';
 import { createServer as createHttpsServer } from 'node:https';
 import type { AddressInfo, Server, Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
@@ -27,6 +26,7 @@ import type { Gateway } from '../support/instances/gateway-process.ts';
 import { FROM_SOURCES, startGateway } from '../support/instances/gateway-process.ts';
 import { RawClient, startRawUpstream } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -296,8 +296,7 @@ class ProbedSluice {
   }
 
   static async start(t: TestContext, setup: Setup): Promise<ProbedSluice> {
-    const directory = mkdtempSync(join(tmpdir(), 'sluice-probe-'));
-    t.after(() => rmSync(directory, { recursive: true }));
+    const directory = temporaryFolder('probe');
     const pipe = join(directory, 'pipe');
     execFileSync('mkfifo', [pipe]);
 

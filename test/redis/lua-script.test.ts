@@ -1,21 +1,20 @@
 /** The loading of Lua scripts and their includes. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { globSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { globSync, mkdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { afterEach, beforeEach, describe, it } from 'node:test';
+import { beforeEach, describe, it } from 'node:test';
 import { LUA_DIRECTORY, loadScript } from '../../src/redis/lua-script.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const HEADER = '--[[\nDoes.\nKEYS none\nARGV none\nReply 1\n]]\n';
 
 describe('the Lua script loader', () => {
   let dir: string;
   beforeEach(() => {
-    dir = mkdtempSync(join(tmpdir(), 'sluice-lua-'));
+    dir = temporaryFolder('lua');
     mkdirSync(join(dir, 'include'));
   });
-  afterEach(() => rmSync(dir, { recursive: true, force: true }));
   const script = (text: string): void => writeFileSync(join(dir, 'main.lua'), HEADER + text);
   const include = (name: string, text: string): void =>
     writeFileSync(join(dir, 'include', `${name}.lua`), text);

@@ -1,13 +1,13 @@
 /** An instance that would refuse every customer is not ready, and a ready instance stays ready. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -19,8 +19,7 @@ const CONFIG = { customers: 'header:x-api-key', routes: REQUIRED };
 const IN_OUTAGE = { ...CONFIG, redis: { url: 'redis://127.0.0.1:1' } };
 const CUSTOMER = '/v1/customers/header:x-api-key=abc';
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-readiness-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const folder = temporaryFolder('readiness');
 
 async function probe(app: RunningApp, path = '/readyz'): Promise<number> {
   return (await request({ port: app.adminPort, path })).status;
@@ -123,7 +122,7 @@ describe('an instance with requireCustomer', { concurrency: true }, () => {
   });
 
   it('does not wait if it is the rate limit service of Envoy', async () => {
-    const config = mkdtempSync(join(folder, 'envoy-'));
+    const config = temporaryFolder('envoy');
     writeFileSync(join(config, 'limits.yaml'), 'domain: shop');
     const rateLimitService = { listen: `127.0.0.1:${await freePort()}`, config };
     await using app = await startApp({ ...IN_OUTAGE, rateLimitService });

@@ -1,18 +1,17 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import type { Config } from '../../src/config/config.ts';
 import { loadConfigFile } from '../../src/config/load-config.ts';
 import { planReload } from '../../src/config/plan-reload.ts';
 import { quickConfig } from '../../src/config/quick-config.ts';
 import { planInThread } from '../../src/runtime/reload-thread.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { countLookupsDuring } from '../support/time/count-lookups.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-reload-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const folder = temporaryFolder('reload');
 const file = join(folder, 'sluice.yaml');
 
 function write(prefix: string, routes = 2): void {

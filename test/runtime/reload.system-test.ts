@@ -3,8 +3,7 @@
  */
 
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,6 +15,7 @@ import { startApp } from '../support/instances/app.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { ask } from '../support/instances/redis-fleet.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
@@ -106,24 +106,20 @@ describe('a changed configuration', () => {
   });
 
   it('is applied when Kubernetes replaces the mounted volume', async () => {
-    const volume = mkdtempSync(join(tmpdir(), 'sluice-volume-'));
-    try {
-      const publish = (version: string, rate: string): void => {
-        mkdirSync(join(volume, version));
-        writeFileSync(join(volume, version, 'sluice.yaml'), text(rate));
-        symlinkSync(version, join(volume, '..data_tmp'));
-        renameSync(join(volume, '..data_tmp'), join(volume, '..data'));
-      };
-      publish('..2025_1', '10/1h');
-      symlinkSync('..data/sluice.yaml', join(volume, 'sluice.yaml'));
-      await using gateway = await startGateway({ args: ['--config', join(volume, 'sluice.yaml')] });
-      assert.equal(await policy(gateway), '"l";q=10;w=3600');
-      publish('..2025_2', '20/1h');
-      rmSync(join(volume, '..2025_1'), { recursive: true });
-      await eventually('20', async () => (await policy(gateway)) === '"l";q=20;w=3600');
-    } finally {
-      rmSync(volume, { recursive: true, force: true });
-    }
+    const volume = temporaryFolder('volume');
+    const publish = (version: string, rate: string): void => {
+      mkdirSync(join(volume, version));
+      writeFileSync(join(volume, version, 'sluice.yaml'), text(rate));
+      symlinkSync(version, join(volume, '..data_tmp'));
+      renameSync(join(volume, '..data_tmp'), join(volume, '..data'));
+    };
+    publish('..2025_1', '10/1h');
+    symlinkSync('..data/sluice.yaml', join(volume, 'sluice.yaml'));
+    await using gateway = await startGateway({ args: ['--config', join(volume, 'sluice.yaml')] });
+    assert.equal(await policy(gateway), '"l";q=10;w=3600');
+    publish('..2025_2', '20/1h');
+    rmSync(join(volume, '..2025_1'), { recursive: true });
+    await eventually('20', async () => (await policy(gateway)) === '"l";q=20;w=3600');
   });
 
   it('is rejected if invalid: logged with its position, counted; the old limits stay', async () => {

@@ -1,8 +1,7 @@
 /** The rotation of the keys of TLS session tickets in a real gateway. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { connect } from 'node:tls';
@@ -10,12 +9,12 @@ import { TICKET_KEY_ROTATION_MS } from '../../src/http/tls/ticket-keys.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const files = await createCertificates();
 const ca = readFileSync(files.ca, 'utf8');
-const folder = mkdtempSync(join(tmpdir(), 'sluice-tickets-'));
-after(() => rmSync(folder, { recursive: true }));
+const folder = temporaryFolder('tickets');
 after(() => files.remove());
 
 /** Lets SIGUSR2 fire the timer of the rotation, and lets each worker report when it listens. */

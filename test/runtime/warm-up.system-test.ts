@@ -1,11 +1,9 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -68,7 +66,7 @@ for (const [name, config] of [
 ] as const)
   test(`an instance ${name} warms up with calls of Envoy, which are not counted`, async () => {
     await using redis = await startRedis();
-    const folder = mkdtempSync(join(tmpdir(), 'sluice-warm-up-'));
+    const folder = temporaryFolder('warm-up');
     await using gateway = await startGateway({
       env: { SLUICE_WARM_UP: '' },
       config: {
@@ -79,7 +77,6 @@ for (const [name, config] of [
         ...config,
       },
     });
-    rmSync(folder, { recursive: true });
     const line = /.*"warmed up".*/;
     await eventually('the log says so', () => line.test(gateway.stdout()));
     assert.ok(JSON.parse(line.exec(gateway.stdout())?.[0] ?? '{}').requests > ANSWERED);

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import {
   linkSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
@@ -10,9 +9,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { Policy } from '../../src/algorithms/policy.ts';
 import type { Clock } from '../../src/base/clock.ts';
@@ -28,14 +25,9 @@ import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Check } from '../../src/sharing/strategy.ts';
 import { check } from '../support/conformance/strategy.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
 import { ENDLESS_MS } from '../support/time/endless-window.ts';
-
-function folder(t: TestContext): string {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
-  t.after(() => rmSync(directory, { recursive: true }));
-  return directory;
-}
 
 function optionsOf(directory: string) {
   return {
@@ -71,8 +63,8 @@ async function start(directory: string, clock: Clock = systemClock) {
 const remainingOf = async ({ strategy }: { strategy: LocalStrategy }, c: Check): Promise<number> =>
   (await strategy.peek(c)).remaining;
 
-test('counters survive a restart, with each algorithm', async (t) => {
-  const directory = join(folder(t), 'new');
+test('counters survive a restart, with each algorithm', async () => {
+  const directory = join(temporaryFolder('data'), 'new');
   const windowMs = 3_600_000;
   const policies: Policy[] = [
     { algorithm: 'sliding-window', limit: 100, windowMs },
@@ -97,7 +89,7 @@ test('counters survive a restart, with each algorithm', async (t) => {
   assert.equal(statSync(join(directory, 'local-8080')).mode & 0o777, 0o600);
 });
 
-test('a file in format 1 is read, with each algorithm', async (t) => {
+test('a file in format 1 is read, with each algorithm', async () => {
   // The lines are literal, so that a change to both the writer and the reader fails this test.
   const savedAt = 1_798_584_414_193;
   const counters = [
@@ -107,7 +99,7 @@ test('a file in format 1 is read, with each algorithm', async (t) => {
     ['token:t.1d:k', 't', 10, 86_400_000, 10, 604_800_810, 1_798_584_414_147],
   ] as const;
   const lines = [['sluice counters 1', savedAt], counters, 'end'];
-  const directory = folder(t);
+  const directory = temporaryFolder('data');
   const text = lines.map((line) => `${JSON.stringify(line)}\n`).join('');
   writeFileSync(join(directory, 'local-8080'), text);
 
@@ -119,8 +111,8 @@ test('a file in format 1 is read, with each algorithm', async (t) => {
   assert.deepEqual(readdirSync(directory), ['local-8080'], 'the file does not count as damaged');
 });
 
-test('a damaged file causes a warning, and the counters before the damage are used', async (t) => {
-  const directory = folder(t);
+test('a damaged file causes a warning, and the counters before the damage are used', async () => {
+  const directory = temporaryFolder('data');
   const path = join(directory, 'local-8080');
   const policy: Policy = { algorithm: 'fixed-window', limit: 10, windowMs: ENDLESS_MS };
   const checks = Array.from({ length: 3_000 }, () => check(policy));
@@ -153,7 +145,7 @@ test('a damaged file causes a warning, and the counters before the damage are us
 });
 
 test('a bug while a file is loaded is logged as one', async (t) => {
-  const directory = folder(t);
+  const directory = temporaryFolder('data');
   await (await start(directory)).file.close();
   t.mock.method(LocalStrategy.prototype, 'restore', () => {
     throw new TypeError('a bug');
@@ -169,8 +161,8 @@ test('a bug while a file is loaded is logged as one', async (t) => {
 
 test('a damaged file does not stay open', {
   skip: withoutLinux,
-}, async (t) => {
-  const directory = folder(t);
+}, async () => {
+  const directory = temporaryFolder('data');
   const path = join(directory, 'local-8080');
   writeFileSync(path, 'damaged\n'.repeat(100_000));
   const { ino } = statSync(path);
@@ -182,8 +174,8 @@ test('a damaged file does not stay open', {
   await file.close();
 });
 
-test('a directory that cannot be written causes one warning, and no other effect', async (t) => {
-  const path = join(folder(t), 'file');
+test('a directory that cannot be written causes one warning, and no other effect', async () => {
+  const path = join(temporaryFolder('data'), 'file');
   writeFileSync(path, '');
   const { file, warnings } = await start(path);
   await file.close();
@@ -196,8 +188,8 @@ test('a directory that the system does not create causes a warning', async () =>
   assert.deepEqual(warnings, ['data: counters cannot be saved']);
 });
 
-test('a file whose counters are still loading is not replaced', async (t) => {
-  const directory = folder(t);
+test('a file whose counters are still loading is not replaced', async () => {
+  const directory = temporaryFolder('data');
   const first = await start(directory);
   first.strategy.reserve([check({ algorithm: 'fixed-window', limit: 10, windowMs: ENDLESS_MS })]);
   await first.file.close();
@@ -215,10 +207,10 @@ test('a file whose counters are still loading is not replaced', async (t) => {
   assert.equal(readFileSync(path, 'utf8'), before);
 });
 
-test('a save does not write through a link that was planted in the directory', async (t) => {
+test('a save does not write through a link that was planted in the directory', async () => {
   for (const plant of [symlinkSync, linkSync]) {
-    const directory = folder(t);
-    const victim = join(folder(t), 'victim');
+    const directory = temporaryFolder('data');
+    const victim = join(temporaryFolder('data'), 'victim');
     writeFileSync(victim, 'unchanged');
     plant(victim, join(directory, 'local-8080.new'));
 
@@ -229,8 +221,8 @@ test('a save does not write through a link that was planted in the directory', a
   }
 });
 
-test('a link in place of the file is not loaded, but the directory may be a link', async (t) => {
-  const [elsewhere, directory] = [folder(t), folder(t)];
+test('a link in place of the file is not loaded, but the directory may be a link', async () => {
+  const [elsewhere, directory] = [temporaryFolder('data'), temporaryFolder('data')];
   const used = check({ algorithm: 'token-bucket', limit: 10, windowMs: ENDLESS_MS, burst: 10 });
   const first = await start(elsewhere);
   first.strategy.reserve([used]);
@@ -264,8 +256,8 @@ function numbersFile(directory: string, numbers: number[], isRequired = true) {
   return { file, status: options.status, saves: () => saves };
 }
 
-test('a newer file is never replaced, and ends the start if it is required', async (t) => {
-  const directory = folder(t);
+test('a newer file is never replaced, and ends the start if it is required', async () => {
+  const directory = temporaryFolder('data');
   const path = join(directory, 'numbers');
   const newer = '["sluice numbers 2"]\nanything';
   writeFileSync(path, newer);
@@ -285,8 +277,8 @@ test('a newer file is never replaced, and ends the start if it is required', asy
   assert.deepEqual([readdirSync(directory), readFileSync(path, 'utf8')], [['numbers'], newer]);
 });
 
-test('changes during a save are in the next save, which their callers share', async (t) => {
-  const directory = folder(t);
+test('changes during a save are in the next save, which their callers share', async () => {
+  const directory = temporaryFolder('data');
   const numbers: number[] = [];
   const { file, saves } = numbersFile(directory, numbers);
   await file.start();
@@ -303,8 +295,8 @@ test('changes during a save are in the next save, which their callers share', as
   await file.close();
 });
 
-test('a failed save is reported until a save succeeds', async (t) => {
-  const directory = folder(t);
+test('a failed save is reported until a save succeeds', async () => {
+  const directory = temporaryFolder('data');
   const { file, status } = numbersFile(directory, [1]);
   await file.start();
 

@@ -1,13 +1,13 @@
 /** An instance keeps what is in its `data` directory, or says that it does not. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, it } from 'node:test';
+import { beforeEach, describe, it } from 'node:test';
 import { blockCommand } from '../../src/cli/block.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
 import { PATIENCE } from '../support/time/patience.ts';
@@ -44,9 +44,8 @@ async function peersOfOne(): Promise<{ port: number; peers: object }> {
 describe('the data directory', () => {
   let data: string;
   beforeEach(() => {
-    data = mkdtempSync(join(tmpdir(), 'sluice-data-'));
+    data = temporaryFolder('data');
   });
-  afterEach(() => rmSync(data, { recursive: true }));
 
   const start = (settings: object = {}): Promise<RunningApp> =>
     startApp({

@@ -1,12 +1,12 @@
 /** The simulated Redis, which runs the shipped Lua scripts as JavaScript. */
 import assert from 'node:assert/strict';
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, mock } from 'node:test';
 import { Redis } from 'ioredis';
 import type { LuaScript } from '../../src/redis/lua-script.ts';
 import { LUA_DIRECTORY, loadScript } from '../../src/redis/lua-script.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { drawHistory } from '../support/simulator/draw-history.ts';
 import { playHistory } from '../support/simulator/play-history.ts';
@@ -76,17 +76,13 @@ local function server_time() return tonumber(real.call('GET', '${TIME_KEY}')) en
 `;
 
 function timelessScripts(names: readonly string[]): ReadonlyMap<string, LuaScript> {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-lua-'));
-  try {
-    cpSync(LUA_DIRECTORY, directory, { recursive: true });
-    writeFileSync(join(directory, 'include', 'server_time.lua'), SERVER_TIME);
-    const scripts = names.map((name) => loadScript(name, directory));
-    return new Map(
-      scripts.map((script) => [script.name, { ...script, source: PRELUDE + script.source }]),
-    );
-  } finally {
-    rmSync(directory, { recursive: true, force: true });
-  }
+  const directory = temporaryFolder('lua');
+  cpSync(LUA_DIRECTORY, directory, { recursive: true });
+  writeFileSync(join(directory, 'include', 'server_time.lua'), SERVER_TIME);
+  const scripts = names.map((name) => loadScript(name, directory));
+  return new Map(
+    scripts.map((script) => [script.name, { ...script, source: PRELUDE + script.source }]),
+  );
 }
 
 /** All script calls of histories with one node, one history after the other. */

@@ -1,19 +1,18 @@
 /** The access log of a running instance during a flood, and what `sluice replay` says about it. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, it } from 'node:test';
+import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { logLines } from '../support/instances/app.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const REQUESTS = 150;
 
-const dir = mkdtempSync(join(tmpdir(), 'sluice-denial-log-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryFolder('denial-log');
 
 /** Floods an instance, stops it at once, and waits until its log accounts for every request. */
 async function flood(workers: number, denials: number | 'all'): Promise<Gateway> {

@@ -1,10 +1,9 @@
 /** The line of a denial in the access log says who was denied, and why. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import { readableLine } from '../../src/telemetry/readable-line.ts';
 import { request, startUpstream } from '../support/clients/http.ts';
@@ -12,6 +11,7 @@ import { readRecipe } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { requireServer } from '../support/servers/servers.ts';
@@ -24,9 +24,8 @@ const KEY = 'secret-key';
 const API = { key: 'header:x-api-key', rate: '1/1h', plans: { paid: { rate: '2/1h' } } };
 const ACME = { label: 'acme', team: 'acme-team', plan: 'paid' };
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-denial-reasons-'));
+const folder = temporaryFolder('denial-reasons');
 const LOG = join(folder, 'sluice.log');
-after(() => rmSync(folder, { recursive: true, force: true }));
 
 function start(limits: object, settings: object = {}): Promise<RunningApp> {
   const routes = [{ respond: {}, limits: Object.keys(limits) }];

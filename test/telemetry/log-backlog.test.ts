@@ -3,20 +3,19 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { after, afterEach, describe, it, mock } from 'node:test';
+import { afterEach, describe, it, mock } from 'node:test';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 /** Linux never mixes writes of up to this many bytes with the writes of other processes. */
 const PIPE_BUF = 4_096;
 const MIB = 2 ** 20;
 
-const directory = fs.mkdtempSync(join(tmpdir(), 'sluice-backlog-'));
-after(() => fs.rmSync(directory, { recursive: true }));
+const directory = temporaryFolder('backlog');
 afterEach(() => {
   mock.restoreAll();
   syncBuiltinESMExports();

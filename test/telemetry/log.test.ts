@@ -1,28 +1,19 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import {
-  closeSync,
-  constants,
-  mkdtempSync,
-  openSync,
-  readFileSync,
-  readSync,
-  rmSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { closeSync, constants, openSync, readFileSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { SluiceError } from '../../src/base/errors.ts';
 import type { LogSink } from '../../src/telemetry/log.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'sluice-logger-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryFolder('logger');
 let files = 0;
 
 /** The parsed output of a logger that `write` uses. */

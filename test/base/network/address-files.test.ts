@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
-import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { AddressFiles } from '../../../src/base/network/address-files.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -13,8 +13,7 @@ import { eventually } from '../../support/time/eventually.ts';
 const SETTLE_MS = 500;
 
 test('a half-written address file is not applied, but the complete file is', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-addresses-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryFolder('addresses');
   const path = join(directory, 'exempt.txt');
   writeFileSync(path, '192.0.2.1\n');
   const files = AddressFiles.read({
@@ -53,8 +52,7 @@ test('a half-written address file is not applied, but the complete file is', asy
 });
 
 test('a list in block that becomes empty is applied with one warning', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-addresses-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryFolder('addresses');
   const path = join(directory, 'block.txt');
   writeFileSync(path, '');
   const files = AddressFiles.read({

@@ -1,9 +1,8 @@
 /** Countries and autonomous systems from MaxMind DB files, alone and as keys of limits. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { GeoIp } from '../../../src/base/network/geoip.ts';
 import { validateConfig } from '../../../src/config/load-config.ts';
 import { createLimiter } from '../../../src/library/index.ts';
@@ -11,10 +10,10 @@ import { request } from '../../support/clients/http.ts';
 import { buildMmdb, COUNTRIES } from '../../support/inputs/mmdb.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { FRAMEWORKS } from '../../support/instances/middleware.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-geoip-'));
-after(() => rmSync(folder, { recursive: true }));
+const folder = temporaryFolder('geoip');
 
 /** Creates or replaces a file at once, as `geoipupdate` does. */
 function write(name: string, content: Buffer | string): string {

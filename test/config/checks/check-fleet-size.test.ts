@@ -1,10 +1,10 @@
 /** Tests the warning about a configuration whose fleet is too large for a sharing strategy. */
 import assert from 'node:assert/strict';
-import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { checkFile } from '../../../src/cli/check.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 
 function hosts(count: number): readonly string[] {
   return Array.from({ length: count }, (_, i) => `127.0.0.1:${7946 + i}`);
@@ -12,14 +12,14 @@ function hosts(count: number): readonly string[] {
 
 /** Runs `sluice check` with one limit for each strategy, and returns its warnings. */
 function check(sharings: readonly string[], discovery: object, more: object = {}): string[] {
-  using folder = mkdtempDisposableSync(join(tmpdir(), 'sluice-sizes-'));
-  writeFileSync(join(folder.path, 'peers.txt'), `# Peers\n${hosts(40).join('\n')}\n`);
+  const folder = temporaryFolder('sizes');
+  writeFileSync(join(folder, 'peers.txt'), `# Peers\n${hosts(40).join('\n')}\n`);
   const limits = Object.fromEntries(
     sharings.map((sharing, i) => [`limit-${i}`, { key: 'ip', rate: '9000/1s', sharing }]),
   );
   const peers = { listen: '127.0.0.1:7946', discovery };
   const routes = [{ respond: {}, limits: Object.keys(limits) }];
-  const file = join(folder.path, 'sluice.yaml');
+  const file = join(folder, 'sluice.yaml');
   writeFileSync(file, JSON.stringify({ peers, routes, limits, ...more }));
 
   const { lines, exitCode } = checkFile(file, {});

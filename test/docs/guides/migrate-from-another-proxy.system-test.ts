@@ -4,8 +4,7 @@
  * Kong does not run here, so its expected counts come from its documentation.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { parse, stringify } from 'yaml';
@@ -15,6 +14,7 @@ import { readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import type { Nginx } from '../../support/servers/nginx.ts';
 import { startNginx } from '../../support/servers/nginx.ts';
 import { startReadyServer } from '../../support/servers/ready-server.ts';
@@ -77,7 +77,7 @@ async function startTraefik(middleware: string): Promise<Proxy> {
     middlewares: { limit: parse(middleware.replace(/period: \w+/, 'period: 2400h')) },
     services: { app: { loadBalancer: { servers: [{ url: application.url }] } } },
   };
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-traefik-'));
+  const dir = temporaryFolder('traefik');
   writeFileSync(join(dir, 'dynamic.yaml'), stringify({ http }));
 
   const port = await freePort();

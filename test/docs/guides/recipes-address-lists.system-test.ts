@@ -1,13 +1,13 @@
 /** Runs the recipe that downloads addresses with real curl and jq, against a local server. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtempDisposable, readFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
 import { startUpstream } from '../../support/clients/http.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
 const TITLE = 'Download the addresses of Cloudflare and search engines';
@@ -64,10 +64,10 @@ describe('the script that downloads lists of addresses', () => {
   });
 
   it('writes one network in each line', async () => {
-    await using directory = await mkdtempDisposable(join(tmpdir(), 'sluice-downloads-'));
-    const read = (name: string) => readFile(join(directory.path, name), 'utf8');
+    const directory = temporaryFolder('downloads');
+    const read = (name: string) => readFile(join(directory, name), 'utf8');
 
-    await runScript(directory.path);
+    await runScript(directory);
 
     assert.equal(await read('cloudflare.txt'), '104.16.0.0/13\n2606:4700::/32\n');
     assert.equal(await read('googlebot.txt'), '2001:4860:4801:10::/64\n66.249.66.0/27\n');
@@ -76,12 +76,12 @@ describe('the script that downloads lists of addresses', () => {
 
   for (const [name, download] of Object.entries(BAD_DOWNLOADS)) {
     it(`fails with a message, and keeps the previous list, after ${name}`, async () => {
-      await using directory = await mkdtempDisposable(join(tmpdir(), 'sluice-downloads-'));
-      await runScript(directory.path);
+      const directory = temporaryFolder('downloads');
+      await runScript(directory);
 
-      await assert.rejects(runScript(directory.path, download), { stderr: /\w/ });
+      await assert.rejects(runScript(directory, download), { stderr: /\w/ });
 
-      assert.equal(await readFile(join(directory.path, 'bingbot.txt'), 'utf8'), '157.55.39.0/24\n');
+      assert.equal(await readFile(join(directory, 'bingbot.txt'), 'utf8'), '157.55.39.0/24\n');
     });
   }
 });

@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -14,6 +13,7 @@ import { startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer } from '../../support/servers/servers.ts';
@@ -143,7 +143,7 @@ const nginxConfig = (folder: string, port: number): string => `
   }`;
 
 describe('through Sluice', () => {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-applications-'));
+  const folder = temporaryFolder('applications');
   const servers = new AsyncDisposableStack();
   let app: RunningApp;
 
@@ -161,7 +161,7 @@ describe('through Sluice', () => {
       name,
       program: requireServer(name),
       args: args(port),
-      dir: mkdtempSync(join(folder, name)),
+      dir: temporaryFolder(name),
       env: {
         PYTHONPATH: fileURLToPath(new URL('../../support/servers', import.meta.url)),
         PYTHONDONTWRITEBYTECODE: '1',
@@ -210,7 +210,6 @@ describe('through Sluice', () => {
   });
   after(async () => {
     await servers.disposeAsync();
-    rmSync(folder, { recursive: true, force: true });
   });
 
   for (const [server, what, commands, output] of CASES) {
@@ -221,7 +220,7 @@ describe('through Sluice', () => {
         ETCDCTL_ENDPOINTS: app.url,
       };
       const { stdout } = await promisify(execFile)('sh', ['-c', commands], {
-        cwd: mkdtempSync(join(folder, 'run-')),
+        cwd: temporaryFolder('run'),
         env: { ...process.env, ...urls, F: folder, ETCDCTL_API: '3' },
         timeout: PATIENCE_MS,
       });

@@ -1,13 +1,13 @@
 /** h2spec checks that Sluice follows RFC 9113 and RFC 7541, except in the cases named here. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -32,7 +32,7 @@ interface CaseResult {
 
 /** Starts nginx with a page, as the upstream. */
 async function startNginx(): Promise<AsyncDisposable & { readonly port: number }> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
+  const dir = temporaryFolder('nginx');
   for (const name of ['temp', 'site']) mkdirSync(join(dir, name));
   writeFileSync(join(dir, 'site/index.html'), 'x'.repeat(1_000));
   const port = await freePort();
@@ -80,8 +80,7 @@ async function runCases(program: string, port: number, report: string): Promise<
 
 it('Sluice passes all cases of h2spec, except for the known deviations', async (t) => {
   const program = requireServer('h2spec');
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-h2spec-'));
-  t.after(() => rmSync(dir, { recursive: true, force: true }));
+  const dir = temporaryFolder('h2spec');
   await using nginx = await startNginx();
   await using gateway = await startGateway({
     config: {

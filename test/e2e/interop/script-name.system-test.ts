@@ -1,12 +1,12 @@
 /** gunicorn removes the value of the header SCRIPT_NAME from the start of the path. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -18,7 +18,7 @@ def application(environ, start_response):
 `;
 
 test('only a route can set SCRIPT_NAME, so gunicorn serves the path that rules see', async () => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-script-name-'));
+  const dir = temporaryFolder('script-name');
   writeFileSync(join(dir, 'app.py'), APP);
   const port = await freePort();
   await using _gunicorn = await startReadyServer({

@@ -1,11 +1,11 @@
 /** Sluice before uvicorn and gunicorn, which close connections after an error. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -30,7 +30,7 @@ def wsgi(environ, start_response):
 
 /** Starts a server on a free port. */
 async function startServer(name: 'uvicorn' | 'gunicorn', args: (port: number) => string[]) {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-closes-'));
+  const dir = temporaryFolder('closes');
   writeFileSync(join(dir, 'app.py'), APP);
   const port = await freePort();
   const origin = `http://127.0.0.1:${port}`;

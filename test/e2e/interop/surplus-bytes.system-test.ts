@@ -1,12 +1,12 @@
 /** gunicorn with threads keeps a connection open after a body that a response must not have. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -34,7 +34,7 @@ def application(environ, start_response):
 `;
 
 test('surplus bytes from gunicorn do not become the response to another client', async (t) => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-surplus-bytes-'));
+  const dir = temporaryFolder('surplus-bytes');
   writeFileSync(join(dir, 'app.py'), APP);
   const port = await freePort();
   await using _gunicorn = await startReadyServer({

@@ -1,14 +1,14 @@
 /** Sluice between nginx and gunicorn, connected by Unix sockets. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { get } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import { spawnOwned } from '../../support/machine/child.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -34,7 +34,7 @@ def application(environ, start_response):
 `;
 
 describe('Unix sockets', () => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-unix-'));
+  const dir = temporaryFolder('unix');
   const app = join(dir, 'app.sock');
   let gunicorn: AsyncDisposable;
   before(async () => {
@@ -64,7 +64,7 @@ describe('Unix sockets', () => {
     const socketPath = join(dir, 'trusted.sock');
     await using gateway = await start(socketPath, { trustedProxies: ['unix'] });
     const port = await freePort();
-    const temp = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
+    const temp = temporaryFolder('nginx');
     writeFileSync(
       join(temp, 'nginx.conf'),
       'daemon off; master_process off; pid pid; error_log stderr; ' +

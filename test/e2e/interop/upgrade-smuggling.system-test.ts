@@ -3,13 +3,13 @@
  * requests. No limit would see those requests.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { startApp } from '../../support/instances/app.ts';
 import { exchange } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer, UVICORN } from '../../support/servers/servers.ts';
 
@@ -35,7 +35,7 @@ const BODY_BYTES = 65_536;
 
 async function startUvicorn() {
   const program = requireServer('uvicorn-httptools');
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-smuggling-'));
+  const dir = temporaryFolder('smuggling');
   writeFileSync(join(dir, 'app.py'), APP);
   const port = await freePort();
   const origin = `http://127.0.0.1:${port}`;

@@ -1,11 +1,11 @@
 /** Sluice before uWSGI and gunicorn, which end their connections in different ways. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -26,7 +26,7 @@ def application(environ, start_response):
 /** Starts a server with `args`, followed by its address, and sends it POSTs through Sluice. */
 async function postThrough(name: 'uwsgi_python3' | 'gunicorn', args: readonly string[]) {
   const program = requireServer(name);
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-wsgi-'));
+  const dir = temporaryFolder('wsgi');
   writeFileSync(join(dir, 'app.py'), APP);
   const address = `127.0.0.1:${await freePort()}`;
   await using _server = await startReadyServer({

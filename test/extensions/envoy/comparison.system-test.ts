@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
-import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { request, startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import type { Envoy } from '../../support/servers/envoy.ts';
 import { startEnvoy } from '../../support/servers/envoy.ts';
 import {
@@ -90,9 +90,9 @@ const ONE_UNIT = { domain: 'llm', descriptors: [{ entries: [['user', 'alice']] a
 
 /** Starts the service inside the test process, so that the test controls its clock. */
 async function startSluiceWith(clock: Clock, { url }: Redis): Promise<RunningApp> {
-  using folder = mkdtempDisposableSync(join(tmpdir(), 'sluice-rls-'));
-  writeFileSync(join(folder.path, 'llm.yaml'), LIMITS['llm.yaml']);
-  const rateLimitService = { listen: '127.0.0.1:0', config: folder.path };
+  const folder = temporaryFolder('rls');
+  writeFileSync(join(folder, 'llm.yaml'), LIMITS['llm.yaml']);
+  const rateLimitService = { listen: '127.0.0.1:0', config: folder };
   return await startApp({ redis: { url, timeout: PATIENCE }, rateLimitService }, clock);
 }
 

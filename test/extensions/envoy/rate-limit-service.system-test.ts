@@ -1,14 +1,14 @@
 /** An instance that replaces `envoyproxy/ratelimit`. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { renameSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { request, startUpstream } from '../../support/clients/http.ts';
 import { sendAndResetSync } from '../../support/clients/resets.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
@@ -41,9 +41,8 @@ async function ask(port: number, client: string, count: number): Promise<readonl
   return statuses;
 }
 
-test('without routes, only the service listens; changed limits apply on their own', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+test('without routes, only the service listens; changed limits apply on their own', async () => {
+  const folder = temporaryFolder('limits');
   writeFileSync(join(folder, 'shop.yaml'), limits(2));
   await using redis = await startRedis();
   const proxyPort = await freePort();
@@ -72,9 +71,8 @@ test('without routes, only the service listens; changed limits apply on their ow
   );
 });
 
-test('a call is not counted if its connection was reset before it was accepted', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+test('a call is not counted if its connection was reset before it was accepted', async () => {
+  const folder = temporaryFolder('limits');
   writeFileSync(join(folder, 'shop.yaml'), limits(2));
   await using redis = await startRedis();
   const config = {
@@ -90,9 +88,8 @@ test('a call is not counted if its connection was reset before it was accepted',
   assert.deepEqual(await ask(app.port, 'alice', 3), [200, 200, 429]);
 });
 
-test('an instance can also be a proxy, and replaces the Unix socket left by a crash', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+test('an instance can also be a proxy, and replaces the Unix socket left by a crash', async () => {
+  const folder = temporaryFolder('limits');
   writeFileSync(join(folder, 'shop.yaml'), limits(1));
   await using redis = await startRedis();
   await using upstream = await startUpstream();
@@ -113,9 +110,8 @@ test('an instance can also be a proxy, and replaces the Unix socket left by a cr
   assert.deepEqual(await ask(port, 'alice', 2), [200, 429]);
 });
 
-test('Redis may be on a Unix socket, and the metrics at a second path', async (t) => {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-limits-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+test('Redis may be on a Unix socket, and the metrics at a second path', async () => {
+  const folder = temporaryFolder('limits');
   writeFileSync(join(folder, 'shop.yaml'), limits(1));
   const socket = join(folder, '.redis');
   await using redis = await startRedis({ args: ['--unixsocket', socket] });

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { ServiceError } from '@grpc/grpc-js';
@@ -10,6 +9,7 @@ import type { Message } from '../../support/clients/protobuf.ts';
 import { readMessage, writeMessage } from '../../support/clients/protobuf.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import type { Descriptor as EncodedDescriptor } from '../../support/servers/rate-limit-service.ts';
 import { encodeRequest } from '../../support/servers/rate-limit-service.ts';
 import type { Redis } from '../../support/servers/redis.ts';
@@ -69,14 +69,13 @@ class Service implements AsyncDisposable {
     settings: object = {},
     limits = LIMITS,
   ): Promise<Service> {
-    const config = mkdtempSync(join(tmpdir(), 'sluice-rls-'));
+    const config = temporaryFolder('rls');
     if (limits !== '') writeFileSync(join(config, 'limits.yaml'), limits);
     const rateLimitService = { listen: '127.0.0.1:0', config, ...settings };
     const app = await startApp(
       { redis: { url: redis.url, timeout: PATIENCE }, rateLimitService },
       clock,
     );
-    rmSync(config, { recursive: true });
     return new Service(app);
   }
 

@@ -1,20 +1,19 @@
 /** IP addresses from files, in forward auth. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 
 async function statusOf(port: number, client: string, url: string): Promise<number> {
   const headers = { 'X-Original-Method': 'GET', 'X-Original-URL': url, 'X-Forwarded-For': client };
   return (await request({ port, path: '/v1/check', headers })).status;
 }
 
-test('a file in block applies with and without a route', async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'sluice-block-'));
-  t.after(() => rm(directory, { recursive: true }));
+test('a file in block applies with and without a route', async () => {
+  const directory = temporaryFolder('block');
   const file = join(directory, 'block.txt');
   await writeFile(file, '203.0.113.7\n');
   await using app = await startAppWithForwardAuth({

@@ -1,8 +1,7 @@
 /** Forward auth for a real nginx, configured as documented. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fieldValue } from '../../../src/base/network/flat-fields.ts';
@@ -13,6 +12,7 @@ import { readRecipe } from '../../support/docs/markdown.ts';
 import { startAdmin } from '../../support/instances/admin-server.ts';
 import { end, hasEnded, spawnOwned } from '../../support/machine/child.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { startCheckService } from './harness.ts';
@@ -53,7 +53,7 @@ async function serviceWithRoomFor(room: number, token?: string) {
 
 /** nginx in front of a test site, with the subrequests of `locations`. */
 async function startNginx(locations: string) {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
+  const dir = temporaryFolder('nginx');
   mkdirSync(join(dir, 'temp'));
   const port = await freePort();
   const site = await freePort();

@@ -1,8 +1,7 @@
 /** Forward auth for real proxies, with the configurations in docs/guides/keep-your-proxy.md. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { after, before, describe, it } from 'node:test';
@@ -15,6 +14,7 @@ import { startGateway } from '../../support/instances/gateway-process.ts';
 import { exchange } from '../../support/instances/proxy.ts';
 import { end, spawnOwned } from '../../support/machine/child.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -154,7 +154,7 @@ describe('forward auth with the documented configuration', () => {
     files: Readonly<Record<string, string>>,
     args: readonly string[],
   ): Promise<void> => {
-    const dir = mkdtempSync(join(tmpdir(), 'sluice-proxies-'));
+    const dir = temporaryFolder('proxies');
     mkdirSync(join(dir, 'temp'));
     for (const [name, text] of Object.entries(files))
       writeFileSync(join(dir, name), text.replaceAll('DIR', dir));
@@ -169,7 +169,6 @@ describe('forward auth with the documented configuration', () => {
     const child = spawnOwned(program, ownArgs, { cwd: dir, env, stdio: 'ignore' });
     t.after(async () => {
       await end(child, 'SIGTERM');
-      rmSync(dir, { recursive: true, force: true });
     });
     await eventually(
       `${program} responds`,

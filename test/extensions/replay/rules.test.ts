@@ -3,17 +3,16 @@
  * lacks for them.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { loadConfig } from '../../../src/config/load-config.ts';
 import type { ReplayResult } from '../../../src/extensions/replay/replay.ts';
 import { replay } from '../../../src/extensions/replay/replay.ts';
 import { replayText } from '../../../src/extensions/replay/replay-text.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 
-const dir = mkdtempSync(join(tmpdir(), 'sluice-replay-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryFolder('replay');
 
 /** Returns equal lines of the combined format, at a minute after the start of the log. */
 function lines(count: number, { minute = 0, client = '192.0.2.1', agent = 'Firefox' } = {}) {

@@ -1,19 +1,18 @@
 /** The delays that a replay reports for limits with `wait`. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
 import { loadConfigFile } from '../../../src/config/load-config.ts';
 import type { NamedConfig, ReplayOptions } from '../../../src/extensions/replay/replay.ts';
 import { replay } from '../../../src/extensions/replay/replay.ts';
 import { replayText } from '../../../src/extensions/replay/replay-text.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 
 const FROM = Date.UTC(2026, 6, 1);
 const ONE_AT_A_TIME = { key: 'ip', algorithm: 'concurrency', max: 1 };
 
-const dir = mkdtempSync(join(tmpdir(), 'sluice-replay-'));
-after(() => rmSync(dir, { recursive: true, force: true }));
+const dir = temporaryFolder('replay');
 
 let files = 0;
 function file(content: string): string {

@@ -1,7 +1,6 @@
 /** `deny`, a trap, a ban and a blocked user agent in one configuration, on two processes. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { loadConfig } from '../../../src/config/load-config.ts';
@@ -10,6 +9,7 @@ import { request, startUpstream } from '../../support/clients/http.ts';
 import { buildMmdb } from '../../support/inputs/mmdb.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -43,8 +43,7 @@ describe('deny and bans on two instances', () => {
   let config = '';
 
   before(async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'sluice-deny-'));
-    stack.defer(() => rmSync(folder, { recursive: true }));
+    const folder = temporaryFolder('deny');
     const countryFile = join(folder, 'country.mmdb');
     writeFileSync(countryFile, buildMmdb(COUNTRIES));
     const redis = stack.use(await startRedis());

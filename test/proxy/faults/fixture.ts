@@ -1,11 +1,10 @@
 /** Starts a Sluice process, with or without the preloaded module, and the upstreams behind it. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { get } from 'node:http';
 import type { Socket } from 'node:net';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json, text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
@@ -14,6 +13,7 @@ import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { Gateway, GatewayOptions } from '../../support/instances/gateway-process.ts';
 import { FROM_SOURCES, startGateway } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 import type { Endpoint } from './connection-names.ts';
@@ -97,8 +97,7 @@ export class Fixture implements AsyncDisposable {
     optionsOf: (parts: Parts) => GatewayOptions,
   ): Promise<Fixture> {
     await using resources = new AsyncDisposableStack();
-    const dir = mkdtempSync(join(tmpdir(), 'sluice-faults-'));
-    resources.defer(() => rmSync(dir, { recursive: true }));
+    const dir = temporaryFolder('faults');
     const certificates = transport === 'TLS' ? await createCertificates() : undefined;
     resources.defer(() => certificates?.remove());
 

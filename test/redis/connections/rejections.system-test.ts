@@ -4,10 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import type { Server } from 'node:net';
 import { connect, createServer } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
@@ -18,6 +17,7 @@ import type { CommandResult } from '../../support/instances/gateway-process.ts';
 import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -39,12 +39,10 @@ const configOf = (redis: object, upstream = 'http://127.0.0.1:9'): object => ({
 
 /** Runs an instance that is expected to exit by itself. */
 async function runRejected(redis: object): Promise<CommandResult> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-rejected-'));
+  const dir = temporaryFolder('rejected');
   const file = join(dir, 'sluice.yaml');
   writeFileSync(file, JSON.stringify(configOf(redis)));
-  const result = await runSluice(['run', '--config', file]);
-  rmSync(dir, { recursive: true });
-  return result;
+  return runSluice(['run', '--config', file]);
 }
 
 async function assertRejected(redis: object, message: string): Promise<void> {

@@ -3,12 +3,12 @@
  * Each host is a network namespace without a default route. The test itself reaches all of them.
  */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { isIP } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Network, NetworkHost } from '../../support/machine/network.ts';
 import { configureHost, startNetwork } from '../../support/machine/network.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 
 /** A machine or a pod. */
 export interface Host {
@@ -39,7 +39,7 @@ export class World implements Disposable {
 
   constructor(hostCount: number) {
     this.#network = startNetwork(hostCount);
-    this.directory = mkdtempSync(join(tmpdir(), 'sluice-faults-'));
+    this.directory = temporaryFolder('faults');
 
     const etc = join(this.directory, 'etc');
     mkdirSync(etc);

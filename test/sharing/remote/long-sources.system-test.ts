@@ -1,14 +1,12 @@
 /** The ID of a key contains the names of its sources, and the names of claims are often URLs. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { validateConfig } from '../../../src/config/load-config.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { callAdmin, startPeerFleet } from '../../support/instances/peer-fleet.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { Issuer } from '../../support/stand-ins/issuer.ts';
@@ -120,9 +118,8 @@ describe('a key with long sources', () => {
     assert.equal(await send(app), 200);
   });
 
-  it('keeps its counter in the data directory', async (t) => {
-    const data = mkdtempSync(join(tmpdir(), 'sluice-data-'));
-    t.after(() => rmSync(data, { recursive: true }));
+  it('keeps its counter in the data directory', async () => {
+    const data = temporaryFolder('data');
     const { limits, config } = limitsFor(['local'], MONTHLY);
     {
       await using first = await startApp({ ...config, data });

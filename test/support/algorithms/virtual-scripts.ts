@@ -1,9 +1,9 @@
 /** The Lua scripts of Sluice, with a virtual clock that they read from a key. */
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { LuaScript } from '../../../src/redis/lua-script.ts';
 import { LUA_DIRECTORY, loadScript } from '../../../src/redis/lua-script.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 
 /** Unix milliseconds. */
 export const TIME_KEY = 'time';
@@ -23,7 +23,7 @@ export type VirtualScripts = Readonly<
 >;
 
 export function virtualScripts(): VirtualScripts {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-lua-'));
+  const directory = temporaryFolder('lua');
   try {
     cpSync(LUA_DIRECTORY, directory, { recursive: true });
     const time = `tonumber(redis.call('GET', '${TIME_KEY}'))`;

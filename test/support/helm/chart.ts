@@ -1,10 +1,10 @@
 /** Renders the chart with the real helm, and returns the manifests. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseAllDocuments } from 'yaml';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { requireServer } from '../servers/servers.ts';
 
 export const CHART = fileURLToPath(new URL('../../../helm/sluice', import.meta.url));
@@ -100,7 +100,7 @@ export async function render(options: RenderOptions = {}): Promise<Rendered> {
 /** Like {@link render}, but returns helm's output if it fails. */
 export async function tryRender(options: RenderOptions): Promise<Run> {
   const { values = {}, files = [], chart = CHART, release = 'rel', namespace = 'shop' } = options;
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-values-'));
+  const dir = temporaryFolder('values');
   try {
     const own = join(dir, 'values.json');
     writeFileSync(own, JSON.stringify(values));

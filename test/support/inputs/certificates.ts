@@ -1,9 +1,9 @@
 /** Creates a certificate authority and certificates for one test. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { requireServer } from '../servers/servers.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 
@@ -58,7 +58,7 @@ export const NEW_KEY = [
 
 /** Uses openssl; takes about 50 ms. */
 export async function createCertificates(): Promise<Certificates> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-certificates-'));
+  const dir = temporaryFolder('certificates');
   const openssl = (...args: readonly string[]) =>
     promisify(execFile)(requireServer('openssl'), args, { cwd: dir, timeout: PATIENCE_MS });
   await openssl(

@@ -2,8 +2,7 @@
  * Runs an instance inside the test process, which saves the second of CPU time that a separate
  * process needs.
  */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
@@ -15,6 +14,7 @@ import { App } from '../../../src/runtime/app.ts';
 import { loadFromFile } from '../../../src/runtime/config-source.ts';
 import { createLogger } from '../../../src/telemetry/log.ts';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import type { Gateway } from './gateway-process.ts';
 import { ANY_PORTS } from './gateway-process.ts';
 import { stopWithoutTimeout } from './shutdown-wait.ts';
@@ -44,7 +44,7 @@ process.env['SLUICE_WARM_UP'] = 'off';
 
 /** Starts an instance. It uses free ports of 127.0.0.1 unless the configuration sets them. */
 export async function startApp(config: object, clock: Clock = systemClock): Promise<RunningApp> {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-app-'));
+  const folder = temporaryFolder('app');
   const file = join(folder, 'sluice.yaml');
   const logFile = join(folder, 'log');
   writeFileSync(file, JSON.stringify({ ...ANY_PORTS, ...config }));

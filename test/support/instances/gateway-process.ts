@@ -1,14 +1,14 @@
 /** Runs `sluice` and the lab as separate processes. */
 
 import type { ChildProcess } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { end, hasEnded, spawnOwned } from '../machine/child.ts';
 import type { MemoryLimit } from '../machine/memory-limit.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { requireServer } from '../servers/servers.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 import { stopWithoutTimeout } from './shutdown-wait.ts';
@@ -85,7 +85,7 @@ export interface CommandResult {
  * first.
  */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-gateway-'));
+  const dir = temporaryFolder('gateway');
   const configFile = options.config === undefined ? undefined : join(dir, 'sluice.yaml');
   if (configFile !== undefined) {
     const config = options.config;

@@ -2,8 +2,7 @@
  * Real instances that share a limit without Redis, load on all of them, and the requests that they
  * allowed.
  */
-import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { appendFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Pool } from 'undici';
@@ -13,6 +12,7 @@ import type {
 } from '../../../src/base/vocabulary/sharings.ts';
 import { freePort } from '../machine/free-port.ts';
 import type { Network } from '../machine/network.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { eventually } from '../time/eventually.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 import type { Gateway } from './gateway-process.ts';
@@ -107,7 +107,7 @@ export const TOKEN = 'admin-token-of-the-test';
 /** `/shared` has the shared limit, `/alone` one that each instance counts by itself. */
 export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFleet> {
   const { network, instances: count = 4 } = options;
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-peers-'));
+  const directory = temporaryFolder('peers');
   const list = join(directory, 'peers.txt');
   writeFileSync(list, '');
   const ports = await Promise.all(Array.from({ length: count * 3 }, () => freePort()));

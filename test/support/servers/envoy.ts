@@ -1,10 +1,10 @@
 /** Starts Envoy with its rate limit filter, or as a proxy for Redis. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Connection } from '../clients/http.ts';
 import { end, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { eventually } from '../time/eventually.ts';
 import { PATIENCE } from '../time/patience.ts';
 import { requireServer } from './servers.ts';
@@ -68,7 +68,7 @@ export function startRedisProxy(options: RedisProxyOptions): Promise<Envoy> {
 
 /** Starts Envoy, and waits until it listens on all `ports`. */
 async function launch(config: object, ports: readonly number[]): Promise<Envoy> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-envoy-'));
+  const dir = temporaryFolder('envoy');
   const file = join(dir, 'envoy.json');
   writeFileSync(file, JSON.stringify(config));
   const args = ['-c', file, '--concurrency', '1', '--use-dynamic-base-id', '--log-level', 'error'];

@@ -2,13 +2,13 @@
 
 import type { ChildProcess } from 'node:child_process';
 import { execFile } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Certificates } from '../inputs/certificates.ts';
 import { end, freeze, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { eventually } from '../time/eventually.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 import { requireServer } from './servers.ts';
@@ -48,7 +48,7 @@ const MAX_ATTEMPTS = 10;
 
 /** Starts a cluster of one node, and waits until it serves requests. */
 export async function startEtcd(options: EtcdOptions = {}): Promise<Etcd> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-etcd-'));
+  const dir = temporaryFolder('etcd');
   try {
     for (let attempt = 1; ; attempt++) {
       const settings: Settings = {

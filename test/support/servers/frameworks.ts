@@ -6,11 +6,10 @@
  * `/site/robots.txt` and `/site/:page`. Other paths do not exist.
  */
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from './ready-server.ts';
 import { requireServer } from './servers.ts';
 
@@ -69,7 +68,7 @@ export interface Framework extends AsyncDisposable {
 }
 
 export async function startFramework(name: FrameworkName): Promise<Framework> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-framework-'));
+  const dir = temporaryFolder('framework');
   const [program, ...args] = COMMANDS[name](dir);
   const port = await freePort();
   const server = await startReadyServer({

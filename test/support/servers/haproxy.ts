@@ -1,10 +1,10 @@
 /** Starts an HAProxy for one test, with health checks for a list of servers. */
 import { once } from 'node:events';
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { startReadyServer } from './ready-server.ts';
 import { requireServer } from './servers.ts';
 
@@ -38,7 +38,7 @@ export async function startHaproxy(
   servers: readonly BalancedServer[],
   checkEveryMs: number,
 ): Promise<Haproxy> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-haproxy-'));
+  const dir = temporaryFolder('haproxy');
   const port = await freePort();
   const statsSocket = join(dir, 'stats');
   const config = join(dir, 'haproxy.cfg');

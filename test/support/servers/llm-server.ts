@@ -1,10 +1,10 @@
 /**
  * Starts llama.cpp, which has the APIs of OpenAI and Anthropic, with a model whose output is known.
  */
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from './ready-server.ts';
 import { requireServer } from './servers.ts';
 
@@ -33,7 +33,7 @@ export const LLM_WORDS = [
  */
 export async function startLlmServer(args: readonly string[] = []): Promise<LlmServer> {
   const program = requireServer('llama-server');
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-llm-'));
+  const dir = temporaryFolder('llm');
   const model = join(dir, 'counting.gguf');
   writeFileSync(model, countingModel());
   const port = await freePort();

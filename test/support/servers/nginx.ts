@@ -1,9 +1,9 @@
 /** Runs a real nginx for a test. */
-import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { Connection } from '../clients/http.ts';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { startReadyServer } from './ready-server.ts';
 import { requireServer } from './servers.ts';
 
@@ -21,7 +21,7 @@ export async function startNginx(
   http: string,
   files: Readonly<Record<string, string>> = {},
 ): Promise<Nginx> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-nginx-'));
+  const dir = temporaryFolder('nginx');
   const port = await freePort();
   const tempPaths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
     (name) => `${name}_temp_path ${name};`,

@@ -1,8 +1,8 @@
 /** Starts a Prometheus for one test. */
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from './ready-server.ts';
 import { requireServer } from './servers.ts';
 
@@ -29,7 +29,7 @@ export interface Prometheus extends AsyncDisposable {
 }
 
 export async function startPrometheus(options: PrometheusOptions): Promise<Prometheus> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-prometheus-'));
+  const dir = temporaryFolder('prometheus');
   const every = `${options.everyMs ?? 500}ms`;
   const port = options.port ?? (await freePort());
   const config = {

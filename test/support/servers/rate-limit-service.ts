@@ -14,7 +14,6 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { Client, credentials, Metadata } from '@grpc/grpc-js';
 import { systemClock, withDeadline } from '../../../src/base/clock.ts';
@@ -23,6 +22,7 @@ import type { Message } from '../clients/protobuf.ts';
 import { readMessage, writeMessage } from '../clients/protobuf.ts';
 import { end, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { eventually } from '../time/eventually.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 
@@ -151,7 +151,7 @@ export async function startRateLimitService(
   program: string,
   options: ServiceOptions,
 ): Promise<RateLimitService> {
-  const root = mkdtempSync(join(tmpdir(), 'sluice-rls-'));
+  const root = temporaryFolder('rls');
   for (const [path, files] of Object.entries(options.mounts)) mount(join(root, path), files);
   const httpPort = await freePort();
   const grpcPort = await freePort();

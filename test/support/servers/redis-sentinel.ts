@@ -1,9 +1,9 @@
 /** Starts a Redis primary with replicas and three sentinels for one test. */
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { end, freeze, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { eventually } from '../time/eventually.ts';
 import type { Redis } from './redis.ts';
 import { REDIS_SERVER, startRedis } from './redis.ts';
@@ -115,7 +115,7 @@ export async function startRedisSentinel(
 export async function startSentinel(primary: Redis, downAfterMs: number): Promise<Sentinel> {
   for (let attempt = 1; ; attempt++) {
     const port = await freePort();
-    const dir = mkdtempSync(join(tmpdir(), 'sluice-sentinel-'));
+    const dir = temporaryFolder('sentinel');
     const file = join(dir, 'sentinel.conf');
     const lines = [
       `port ${port}`,

@@ -2,14 +2,13 @@
 
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ServerAccess } from '../../../src/redis/connections/connection-options.ts';
 import { end, freeze, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 import { redisCli } from './redis-cli.ts';
 import type { ServerName } from './servers.ts';
@@ -79,7 +78,7 @@ const MAX_ATTEMPTS = 10;
 
 /** Starts a redis-server, and waits until it responds to PING. */
 export async function startRedis(options: RedisOptions = {}): Promise<Redis> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-redis-'));
+  const dir = temporaryFolder('redis');
   const args = options.args ?? [];
   try {
     for (let attempt = 1; ; attempt++) {

@@ -2,11 +2,11 @@
 import type { Socket } from 'node:dgram';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
 
 const TYPE_A = 1;
 const TYPE_AAAA = 28;
@@ -137,7 +137,7 @@ export function usingNameServer(
   address: string,
   { search = '.', sources = 'files dns' } = {},
 ): readonly string[] {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-dns-'));
+  const directory = temporaryFolder('dns');
   t.after(() => rmSync(directory, { recursive: true, force: true }));
   const settings = `nameserver ${address}\nsearch ${search}\noptions timeout:1 attempts:1\n`;
   writeFileSync(join(directory, 'resolv.conf'), settings);

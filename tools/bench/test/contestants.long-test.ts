@@ -1,7 +1,6 @@
 /** Checks that the proxies of the benchmark do the same work. */
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempDisposableSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { Connection, formatRequest } from '../../../test/support/clients/http.ts';
@@ -12,6 +11,7 @@ import {
   FORWARDED_BROWSER_REQUEST,
   formatTemplate,
 } from '../../../test/support/inputs/request-shapes.ts';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
 import { startRedisCluster } from '../../../test/support/servers/redis-cluster.ts';
 import type { ServerName } from '../../../test/support/servers/servers.ts';
@@ -40,8 +40,7 @@ async function startWithUpstream(
     'redisPort' | 'counters' | 'limit' | 'accessLog' | 'clusterPorts' | 'twoLimits'
   >,
 ): Promise<Running & { readonly dir: string }> {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-bench-'));
-  cleanup.defer(() => rmSync(dir, { recursive: true, force: true }));
+  const dir = temporaryFolder('bench');
   const certificate = await createCertificates();
   cleanup.defer(() => certificate.remove());
   mkdirSync(join(dir, 'upstream'));
@@ -130,8 +129,8 @@ test('as shipped, each client has two counters, and each node has some of both',
   const clients = 50;
   await using cluster = await startRedisCluster({ primaries: 3, replicas: 0 });
   await using cleanup = new AsyncDisposableStack();
-  const folder = cleanup.use(mkdtempDisposableSync(join(tmpdir(), 'sluice-bench-')));
-  const image = buildImage(join(import.meta.dirname, '../../..'), folder.path);
+  const folder = temporaryFolder('bench');
+  const image = buildImage(join(import.meta.dirname, '../../..'), folder);
   const start: StartProxy = (setting) =>
     startShippedSluice(setting, image, { workers: 1, memoryMib: 0 });
   const { dir, origin } = await startWithUpstream(cleanup, start, {

@@ -1,10 +1,10 @@
 /** Runs the benchmark of large fleets with a small one. Asserts nothing that depends on speed. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempDisposableSync, readdirSync, readFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { REDIS_SERVER } from '../../../test/support/servers/redis.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
 import type { FleetResult } from '../fleet/measure-fleet.ts';
@@ -21,11 +21,11 @@ function runBenchmark(args: readonly string[], env = process.env) {
 
 test('a fleet gets through the restart of the node with its heartbeats', () => {
   requireServer(REDIS_SERVER);
-  using folder = mkdtempDisposableSync(join(tmpdir(), 'sluice-fleet-'));
-  const file = join(folder.path, 'results.json');
+  const folder = temporaryFolder('fleet');
+  const file = join(folder, 'results.json');
   const args = [`--sizes=${INSTANCES}`, '--seconds=3', `--timeout=${TIMEOUT_MS}`, `--json=${file}`];
 
-  const { status, stdout, stderr } = runBenchmark(args, { ...process.env, TMPDIR: folder.path });
+  const { status, stdout, stderr } = runBenchmark(args, { ...process.env, TMPDIR: folder });
 
   assert.equal(status, 0, stdout + stderr);
   const [fleet]: FleetResult[] = JSON.parse(readFileSync(file, 'utf8')).fleets;
@@ -47,7 +47,7 @@ test('a fleet gets through the restart of the node with its heartbeats', () => {
   assert.match(stdout, /^\| instances \| 20 \| 10,000 \|$/m);
   assert.match(stdout, /^\| connections of a node \| \d+ \| [\d,]+ \(extrapolated\) \|$/m);
   assert.match(stdout, /^\| restart: recovery time \| [\d.]+ s \| 31 s \(by design\) \|$/m);
-  const folders = readdirSync(folder.path).filter((name) => name.startsWith('sluice-redis-'));
+  const folders = readdirSync(folder).filter((name) => name.startsWith('sluice-redis-'));
   assert.deepEqual(folders, []);
 });
 

@@ -1,10 +1,10 @@
 /** Evaluates the tiles of the overview with promtool, in which minutes pass without waiting. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { mkdtempDisposableSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
 import { withAllFilters } from '../../demo/panels.ts';
 import { overview } from '../overview.ts';
@@ -119,8 +119,8 @@ function expectationsOf(numbers: Numbers, atSeconds: number) {
 }
 
 function runPromtool(test: object): void {
-  using folder = mkdtempDisposableSync(join(tmpdir(), 'sluice-tiles-'));
-  const file = join(folder.path, 'test.yaml');
+  const folder = temporaryFolder('tiles');
+  const file = join(folder, 'test.yaml');
   // JSON is valid YAML.
   writeFileSync(file, JSON.stringify({ evaluation_interval: '15s', tests: [test] }));
   const { status, stdout, stderr } = spawnSync(requireServer('promtool'), ['test', 'rules', file], {

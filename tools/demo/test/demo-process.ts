@@ -3,13 +3,12 @@ import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
-import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { after } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freePort } from '../../../test/support/machine/free-port.ts';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 
 const DEMO = fileURLToPath(new URL('../run.ts', import.meta.url));
@@ -70,17 +69,10 @@ export async function freePortFlags(): Promise<string[]> {
   return ['--gateways', await threePorts(), '--admins', await threePorts()];
 }
 
-const root = mkdtempSync(join(tmpdir(), 'sluice-demo-test-'));
 const running = new Set<ChildProcess>();
 after(() => {
   for (const child of running) child.kill('SIGKILL');
-  rmSync(root, { recursive: true, force: true });
 });
-
-/** Returns an empty folder, which is removed after the last test. */
-export function createFolder(): string {
-  return mkdtempSync(join(root, 'run-'));
-}
 
 /** Starts the demo in a process group of its own, as a shell does. */
 export function startDemo(
@@ -88,7 +80,7 @@ export function startDemo(
   path = PATH,
   command = [process.execPath, DEMO],
 ): Demo {
-  const folder = createFolder();
+  const folder = temporaryFolder('demo');
   const [program = '', ...programArgs] = command;
   const child = spawn(program, [...programArgs, ...args], {
     cwd: dirname(dirname(DEMO)),

@@ -7,11 +7,11 @@ import { fileURLToPath } from 'node:url';
 import { stripVTControlCharacters } from 'node:util';
 import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { freePort } from '../../../test/support/machine/free-port.ts';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 import type { Demo } from './demo-process.ts';
 import {
-  createFolder,
   freePortFlags,
   isListening,
   PATH,
@@ -33,14 +33,14 @@ function chapters(demo: Demo, title: string): string {
 
 /** Returns a search path whose `redis-server` is this shell script. */
 function pathWithRedis(script: string): string {
-  const bin = createFolder();
+  const bin = temporaryFolder('bin');
   writeFileSync(join(bin, 'redis-server'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
   return `${bin}${delimiter}${PATH}`;
 }
 
 describe('npm run demo', () => {
   it('tells its story on the given ports until Ctrl-C, with Grafana if installed', async () => {
-    const bin = createFolder();
+    const bin = temporaryFolder('bin');
     const grafanaServer = join(bin, 'grafana-server');
     writeFileSync(grafanaServer, `#!/bin/sh\nexec '${process.execPath}' '${STAND_IN}' "$@"\n`);
     chmodSync(grafanaServer, 0o755);

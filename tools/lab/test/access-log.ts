@@ -1,14 +1,12 @@
 /** Runs the lab on a small access log. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after } from 'node:test';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { runLab } from '../run-lab.ts';
 
 /** The test file's folder for inputs and outputs of the lab. */
-export const folder = mkdtempSync(join(tmpdir(), 'sluice-lab-log-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+export const folder = temporaryFolder('lab-log');
 
 function lines(count: number, time: string): string {
   return `203.0.113.7 - - [05/Mar/2026:${time} +0000] "GET / HTTP/1.1" 200 5 "-" "curl"\n`.repeat(

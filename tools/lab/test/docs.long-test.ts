@@ -1,18 +1,17 @@
 /** The charts in docs/ are the output of the lab. main.long-test.ts notices an outdated table. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { ROOT } from '../../../test/support/docs/markdown.ts';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 
 const IMAGE = 'docs/images/sharing-strategies.svg';
 
-it('the documentation shows what the lab draws', async (t) => {
-  const copy = mkdtempSync(join(tmpdir(), 'sluice-lab-docs-'));
-  t.after(() => rmSync(copy, { recursive: true, force: true }));
+it('the documentation shows what the lab draws', async () => {
+  const copy = temporaryFolder('lab-docs');
   cpSync(join(ROOT, 'docs'), join(copy, 'docs'), { recursive: true });
 
   // Without its charts, the copy can equal the original only if they are generated again.

@@ -1,15 +1,14 @@
 /** With the usage of earlier lines, the exact strategies decide as `sluice replay` does. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { configOf } from '../../../test/support/simulator/history.ts';
 import { readBusiestPeriod } from '../busiest-period.ts';
 import { simulate } from '../simulate.ts';
 
-const folder = mkdtempSync(join(tmpdir(), 'sluice-lab-usage-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const folder = temporaryFolder('lab-usage');
 
 /** The busiest period begins ten seconds before the end of a month. */
 const STARTS_AT = Date.parse('2026-03-31T23:59:50Z');

@@ -1,16 +1,15 @@
 /** The lab answers for any fleet, with the verdict first. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, describe, it } from 'node:test';
+import { describe, it } from 'node:test';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { calculateMessages } from '../calculation.ts';
 import { runLab } from '../run-lab.ts';
 import { simulate } from '../simulate.ts';
 
 const BRIEFLY = ['--runs', '1', '--duration', '300ms'];
-const folder = mkdtempSync(join(tmpdir(), 'sluice-lab-overview-'));
-after(() => rmSync(folder, { recursive: true, force: true }));
+const folder = temporaryFolder('lab-overview');
 
 /** Returns what the lab prints, writes as JSON, and draws. */
 async function answerTo(args: readonly string[]) {

@@ -4,18 +4,9 @@
  */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
-import {
-  cpSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
-import { after, before, describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
@@ -23,6 +14,7 @@ import { request } from '../../../test/support/clients/http.ts';
 import { parsePage } from '../../../test/support/docs/markdown.ts';
 import { runSluice, startGateway } from '../../../test/support/instances/gateway-process.ts';
 import { copyLibraries } from '../../../test/support/machine/libraries.ts';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 
@@ -40,8 +32,7 @@ function componentsOf(sbom: string): readonly string[] {
 }
 
 describe('the files of a release', () => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-release-test-'));
-  after(() => rmSync(dir, { recursive: true, force: true }));
+  const dir = temporaryFolder('release-test');
 
   async function run(script: string, env: Readonly<Record<string, string>> = {}): Promise<void> {
     await promisify(execFile)(process.execPath, [script, dir], {
@@ -160,24 +151,20 @@ describe('the files of a release', () => {
 });
 
 it('npm version replaces the start from a clone in all pages', () => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-version-test-'));
-  try {
-    for (const path of [
-      'package.json',
-      'README.md',
-      'Dockerfile',
-      'docs',
-      'helm/sluice/Chart.yaml',
-      'tools/release',
-    ])
-      cpSync(join(ROOT, path), join(dir, path), { recursive: true });
-    symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
-    writeFileSync(join(dir, 'CHANGELOG.md'), '## [Unreleased]\n');
-    execFileSync(process.execPath, ['tools/release/prepare.ts'], { cwd: dir });
-    const readme = readFileSync(join(dir, 'README.md'), 'utf8');
-    assert.match(readme, /^npx sluice-gateway --upstream /m);
-    assert.doesNotMatch(readme, /npm start|<!--/);
-  } finally {
-    rmSync(dir, { recursive: true, force: true });
-  }
+  const dir = temporaryFolder('version-test');
+  for (const path of [
+    'package.json',
+    'README.md',
+    'Dockerfile',
+    'docs',
+    'helm/sluice/Chart.yaml',
+    'tools/release',
+  ])
+    cpSync(join(ROOT, path), join(dir, path), { recursive: true });
+  symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
+  writeFileSync(join(dir, 'CHANGELOG.md'), '## [Unreleased]\n');
+  execFileSync(process.execPath, ['tools/release/prepare.ts'], { cwd: dir });
+  const readme = readFileSync(join(dir, 'README.md'), 'utf8');
+  assert.match(readme, /^npx sluice-gateway --upstream /m);
+  assert.doesNotMatch(readme, /npm start|<!--/);
 });

@@ -10,7 +10,6 @@ import {
   copyFileSync,
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
@@ -18,7 +17,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { homedir, tmpdir } from 'node:os';
+import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -28,6 +27,7 @@ import { freePort } from '../../../test/support/machine/free-port.ts';
 import { copyLibraries } from '../../../test/support/machine/libraries.ts';
 import type { MemoryLimit } from '../../../test/support/machine/memory-limit.ts';
 import { limitMemory, noMemoryLimit } from '../../../test/support/machine/memory-limit.ts';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
@@ -46,7 +46,7 @@ interface ImageConfig {
 
 /** Stores images and containers in a temporary folder. */
 class ImageStore {
-  readonly #folder = mkdtempSync(join(tmpdir(), 'sluice-images-'));
+  readonly #folder = temporaryFolder('images');
 
   run(...args: readonly string[]): string {
     const store = [

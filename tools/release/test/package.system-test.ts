@@ -5,8 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -18,6 +17,7 @@ import { sendAndReset } from '../../../test/support/clients/resets.ts';
 import { createCertificates } from '../../../test/support/inputs/certificates.ts';
 import { plainRecord, RECORD, requestHead } from '../../../test/support/inputs/wire.ts';
 import { runSluice, startGateway } from '../../../test/support/instances/gateway-process.ts';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
@@ -78,7 +78,7 @@ async function npm(cwd: string, ...args: readonly string[]): Promise<void> {
 }
 
 describe('the npm package', { concurrency: 3 }, () => {
-  const dir = mkdtempSync(join(tmpdir(), 'sluice-package-'));
+  const dir = temporaryFolder('package');
   const archive = join(dir, `sluice-gateway-${version}.tgz`);
   const app = join(dir, 'app');
   const sluice = join(app, 'node_modules/.bin/sluice');
@@ -109,7 +109,6 @@ describe('the npm package', { concurrency: 3 }, () => {
   });
   after(async () => {
     await redis.stop();
-    rmSync(dir, { recursive: true, force: true });
   });
 
   async function runApplication(file: string, release: string, name: string): Promise<void> {

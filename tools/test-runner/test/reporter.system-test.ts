@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempDisposableSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
+import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 import { GROUPS } from '../groups.ts';
 
@@ -28,15 +28,15 @@ const FOLDERS = { 'npm test': GROUPS, 'npm run test:system': 'test' };
 
 for (const [script, folder] of Object.entries(FOLDERS)) {
   it(`${script} prints the name and the error of a failed test immediately`, async () => {
-    using project = mkdtempDisposableSync(join(tmpdir(), 'sluice-reporter-'));
-    mkdirSync(join(project.path, folder), { recursive: true });
+    const project = temporaryFolder('reporter');
+    mkdirSync(join(project, folder), { recursive: true });
     // The runner holds back the results of the second file until the first file has ended.
-    writeFileSync(join(project.path, folder, 'first.mjs'), IMPORTS + NEVER_ENDS);
-    writeFileSync(join(project.path, folder, 'second.mjs'), IMPORTS + FAILS);
+    writeFileSync(join(project, folder, 'first.mjs'), IMPORTS + NEVER_ENDS);
+    writeFileSync(join(project, folder, 'second.mjs'), IMPORTS + FAILS);
 
     const flags = ['--test', '--test-concurrency=2', `--test-reporter=${REPORTER}`];
     const runner = spawn(process.execPath, [...flags, `${folder}/*.mjs`], {
-      cwd: project.path,
+      cwd: project,
       env: {},
     });
     const closed = once(runner, 'close');

@@ -1,20 +1,18 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { DomainConfig } from '../../../../src/extensions/envoy/config/limit-tree.ts';
 import { LimitTree } from '../../../../src/extensions/envoy/config/limit-tree.ts';
 import { readDomainFiles } from '../../../../src/extensions/envoy/config/rate-limit-domains.ts';
+import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
 
 type MatchedLimit = NonNullable<ReturnType<LimitTree['find']>>;
 
 function parse(...files: readonly string[]): readonly DomainConfig[] {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-tree-'));
+  const folder = temporaryFolder('tree');
   for (const [i, text] of files.entries()) writeFileSync(join(folder, `${i}.yaml`), text);
-  const domains = readDomainFiles(folder, true);
-  rmSync(folder, { recursive: true });
-  return domains;
+  return readDomainFiles(folder, true);
 }
 
 class Tree extends LimitTree {

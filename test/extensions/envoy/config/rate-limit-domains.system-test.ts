@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
@@ -9,6 +8,7 @@ import { seededRandom } from '../../../../src/base/random.ts';
 import { LimitTree } from '../../../../src/extensions/envoy/config/limit-tree.ts';
 import { readDomainFiles } from '../../../../src/extensions/envoy/config/rate-limit-domains.ts';
 import { request } from '../../../support/clients/http.ts';
+import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
 import { startRateLimitService } from '../../../support/servers/rate-limit-service.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { requireServer } from '../../../support/servers/servers.ts';
@@ -99,10 +99,9 @@ function draw(random: Random, levels: number): string {
   return `[${descriptors.join(', ')}]`;
 }
 
-it('accepts the same 200 files as the reference, and reads the same limits', async (t) => {
+it('accepts the same 200 files as the reference, and reads the same limits', async () => {
   const program = requireServer('ratelimit');
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-domains-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+  const folder = temporaryFolder('domains');
   const mount = '/data/ratelimit/config';
   await using redis = await startRedis();
   await using service = await startRateLimitService(program, {

@@ -1,22 +1,16 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { loadConfig } from '../../../../src/config/load-config.ts';
 import { DOMAINS_EXTENSION } from '../../../../src/extensions/envoy/config/domains-extension.ts';
 import type { DomainConfig } from '../../../../src/extensions/envoy/config/limit-tree.ts';
 import { LimitTree } from '../../../../src/extensions/envoy/config/limit-tree.ts';
 import { readDomainFiles } from '../../../../src/extensions/envoy/config/rate-limit-domains.ts';
+import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
 
-function read(
-  t: TestContext,
-  files: Readonly<Record<string, string>>,
-  merge = false,
-): readonly DomainConfig[] {
-  const folder = mkdtempSync(join(tmpdir(), 'sluice-domains-'));
-  t.after(() => rmSync(folder, { recursive: true }));
+function read(files: Readonly<Record<string, string>>, merge = false): readonly DomainConfig[] {
+  const folder = temporaryFolder('domains');
   for (const [name, text] of Object.entries(files)) {
     mkdirSync(dirname(join(folder, name)), { recursive: true });
     writeFileSync(join(folder, name), text);
@@ -44,7 +38,7 @@ const PLAIN = {
 };
 
 describe('a configuration directory', () => {
-  test('has a domain in each file, with nested descriptors', (t) => {
+  test('has a domain in each file, with nested descriptors', () => {
     const text = `
 domain: shop
 descriptors:
@@ -92,7 +86,7 @@ descriptors:
         shareThreshold: true,
       },
     };
-    assert.deepEqual(read(t, { 'shop.yaml': text, other: 'domain: other' }), [
+    assert.deepEqual(read({ 'shop.yaml': text, other: 'domain: other' }), [
       { domain: 'other', descriptors: [] },
       { domain: 'shop', descriptors: [client] },
     ]);
@@ -102,7 +96,7 @@ descriptors:
     assert.equal(readDomainFiles('config/examples/envoy', false)[0]?.descriptors.length, 3);
   });
 
-  test('has values as they are written', (t) => {
+  test('has values as they are written', () => {
     for (const [written, value] of Object.entries({
       ...{
         '1.10': '1.10',
@@ -113,14 +107,14 @@ descriptors:
       },
       ...{ '"null"': 'null', null: '', '~': '', '': '' },
     })) {
-      const [domain] = read(t, {
+      const [domain] = read({
         'shop.yaml': `domain: shop\ndescriptors:\n  - key: client\n    value: ${written}\n`,
       });
       assert.equal(domain?.descriptors[0]?.value, value, written);
     }
   });
 
-  test('may use anchors, merge keys, and a key twice', (t) => {
+  test('may use anchors, merge keys, and a key twice', () => {
     const descriptors = Array.from(
       { length: 200 },
       (_, i) => `  - { key: key${i}, rate_limit: *hourly }`,
@@ -133,14 +127,13 @@ descriptors:
   - { <<: *first, key: second }
 ${descriptors.join('\n')}
 `;
-    const [domain] = read(t, { 'shop.yaml': text });
+    const [domain] = read({ 'shop.yaml': text });
     const units = domain?.descriptors.map(({ limit }) => limit?.units);
     assert.deepEqual(units, Array(202).fill(5));
   });
 
-  test('is a mounted ConfigMap, whose files are links to hidden ones', (t) => {
-    const folder = mkdtempSync(join(tmpdir(), 'sluice-domains-'));
-    t.after(() => rmSync(folder, { recursive: true }));
+  test('is a mounted ConfigMap, whose files are links to hidden ones', () => {
+    const folder = temporaryFolder('domains');
     mkdirSync(join(folder, '..version'));
     writeFileSync(join(folder, '..version/shop.yaml'), 'domain: shop');
     symlinkSync('..version', join(folder, '..data'));
@@ -148,23 +141,23 @@ ${descriptors.join('\n')}
     assert.deepEqual(readDomainFiles(folder, false), [{ domain: 'shop', descriptors: [] }]);
   });
 
-  test('may have no files, but must exist', (t) => {
-    assert.deepEqual(read(t, {}), []);
+  test('may have no files, but must exist', () => {
+    assert.deepEqual(read({}), []);
     assert.throws(
       () => readDomainFiles('/nonexistent', false),
       /^SluiceError: \/nonexistent: ENOENT/,
     );
   });
 
-  test('has several files of one domain only if they are merged', (t) => {
+  test('has several files of one domain only if they are merged', () => {
     const files = {
       'a.yaml': 'domain: shop\ndescriptors: [{ key: a }]',
       'b.yaml': 'domain: shop\ndescriptors: [{ key: b }]',
     };
-    assert.throws(() => read(t, files), { message: 'b.yaml: duplicate domain shop' });
-    assert.equal(read(t, files, true).length, 2);
+    assert.throws(() => read(files), { message: 'b.yaml: duplicate domain shop' });
+    assert.equal(read(files, true).length, 2);
     const message = 'c.yaml: shop.a: this descriptor exists twice';
-    assert.throws(() => read(t, { ...files, 'c.yaml': files['a.yaml'] }, true), { message });
+    assert.throws(() => read({ ...files, 'c.yaml': files['a.yaml'] }, true), { message });
   });
 });
 
@@ -193,12 +186,10 @@ describe('an invalid configuration file', () => {
     [hour('replaces: [{}]')]: 'shop.client: replaces must name other limits',
   };
   for (const [keys, error] of Object.entries(cases)) {
-    test(keys, (t) =>
-      assert.throws(() => read(t, withKeys(keys)), { message: `shop.yaml: ${error}` }),
-    );
+    test(keys, () => assert.throws(() => read(withKeys(keys)), { message: `shop.yaml: ${error}` }));
   }
 
-  test('has a wrong alias, which is not reported as a bug', (t) => {
+  test('has a wrong alias, which is not reported as a bug', () => {
     const reasons = {
       'descriptors: &a [{ key: k, descriptors: *a }]': /^a\.yaml: descriptors are nested more than/,
       'descriptors: *unknown': /^a\.yaml: Unresolved alias/,
@@ -206,7 +197,7 @@ describe('an invalid configuration file', () => {
     };
     for (const [text, message] of Object.entries(reasons)) {
       const files = { 'a.yaml': `domain: shop\n${text}` };
-      assert.throws(() => read(t, files), { code: 'SLUICE_CONFIG_INVALID', message });
+      assert.throws(() => read(files), { code: 'SLUICE_CONFIG_INVALID', message });
     }
   });
 
@@ -223,14 +214,14 @@ describe('an invalid configuration file', () => {
     );
   });
 
-  test('is empty, has no domain or is not YAML', (t) => {
+  test('is empty, has no domain or is not YAML', () => {
     for (const text of ['', 'descriptors: []'])
-      assert.throws(() => read(t, { 'a.yaml': text }), { message: 'a.yaml: domain is missing' });
-    assert.throws(() => read(t, { 'a.yaml': '- domain: shop' }), {
+      assert.throws(() => read({ 'a.yaml': text }), { message: 'a.yaml: domain is missing' });
+    assert.throws(() => read({ 'a.yaml': '- domain: shop' }), {
       message: 'a.yaml: expected keys with values',
     });
     const text = 'domain: shop\ndescriptors: [';
-    assert.throws(() => read(t, { 'a.yaml': text }), {
+    assert.throws(() => read({ 'a.yaml': text }), {
       message: /^a\.yaml: .* at line 2, column 15$/,
     });
   });

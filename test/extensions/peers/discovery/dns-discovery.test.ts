@@ -4,8 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { TestContext } from 'node:test';
@@ -14,6 +13,7 @@ import { systemClock } from '../../../../src/base/clock.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import { DnsDiscovery } from '../../../../src/extensions/peers/discovery/dns-discovery.ts';
 import { withoutLinux, withoutRoot } from '../../../support/machine/machine.ts';
+import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
 import { DnsServer } from '../../../support/stand-ins/dns-server.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -29,7 +29,7 @@ const skip = withoutLinux || withoutRoot || withoutNamespaces();
 
 /** Starts a process with DNS discovery that sees the given files in /etc. */
 function startProcess(t: TestContext, name: string, etc: Readonly<Record<string, string>>) {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-dns-'));
+  const directory = temporaryFolder('dns');
   for (const [file, text] of Object.entries(etc)) writeFileSync(join(directory, file), text);
   // A single write: a lookup between truncating and writing would find an empty file.
   const put = (file: string, text: string): void =>
@@ -45,7 +45,6 @@ function startProcess(t: TestContext, name: string, etc: Readonly<Record<string,
   createInterface(child.stdout).on('line', (line) => output.push(JSON.parse(line)));
   t.after(() => {
     child.kill('SIGKILL');
-    rmSync(directory, { recursive: true, force: true });
   });
   const untilLines = (count: number) =>
     eventually(`${count} lines of ${JSON.stringify(output)}`, () => output.length >= count);

@@ -1,20 +1,12 @@
 import assert from 'node:assert/strict';
-import {
-  mkdirSync,
-  mkdtempSync,
-  renameSync,
-  rmSync,
-  symlinkSync,
-  unlinkSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
+import { mkdirSync, renameSync, rmSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import { systemClock } from '../../../../src/base/clock.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import { FileDiscovery } from '../../../../src/extensions/peers/discovery/file-discovery.ts';
+import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
@@ -32,7 +24,7 @@ async function discovered(
   prepare: (directory: string) => void,
   pollMs?: number,
 ): Promise<Found> {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-peers-'));
+  const directory = temporaryFolder('peers');
   prepare(directory);
   const file = join(directory, 'peers.txt');
   const warnings: string[] = [];
@@ -49,7 +41,6 @@ async function discovered(
   });
   t.after(async () => {
     await discovery.stop();
-    rmSync(directory, { recursive: true, force: true });
   });
   const lists: (readonly string[])[] = [];
   await discovery.start((addresses) => void lists.push(addresses));
@@ -102,8 +93,7 @@ it('an updated ConfigMap is detected', async (t) => {
 });
 
 it('polling detects changes that the file watcher misses', async (t) => {
-  const elsewhere = mkdtempSync(join(tmpdir(), 'sluice-peers-elsewhere-'));
-  t.after(() => rmSync(elsewhere, { recursive: true, force: true }));
+  const elsewhere = temporaryFolder('peers-elsewhere');
   writeFileSync(join(elsewhere, 'list'), 'a:1\n');
   const { lists } = await discovered(
     t,

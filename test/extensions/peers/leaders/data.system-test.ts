@@ -1,23 +1,20 @@
 /** Counters of leaders survive a restart of all instances, with `data`. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Policy } from '../../../../src/algorithms/policy.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import type { InstanceSharing } from '../../../../src/runtime/limiter/instance-sharing.ts';
 import { check } from '../../../support/conformance/strategy.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
 import { createSharing } from '../../../support/peers/create-sharing.ts';
 import { ENDLESS_MS } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const QUOTA: Policy = { algorithm: 'fixed-window', limit: 1_000, windowMs: ENDLESS_MS };
 
-test('a quota survives restarts of all instances, and then of one', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+test('a quota survives restarts of all instances, and then of one', async () => {
+  const directory = temporaryFolder('data');
   const ports = [await freePort(), await freePort()];
   const start = async (port: number): Promise<InstanceSharing> => {
     const address = { host: '127.0.0.1', port };
@@ -70,9 +67,8 @@ test('a quota survives restarts of all instances, and then of one', async (t) =>
   await Promise.all(instances.map((instance) => instance.close()));
 });
 
-test('the last instance warns of its lasting counters, unless it saves them', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-data-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+test('the last instance warns of its lasting counters, unless it saves them', async () => {
+  const directory = temporaryFolder('data');
   const warningsWith = async (dataDirectory: string | undefined): Promise<readonly unknown[]> => {
     const counts: unknown[] = [];
     const warn = (fields: object): void => {

@@ -3,8 +3,7 @@
  * wrong.
  */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
@@ -18,6 +17,7 @@ import {
 } from '../../../../src/extensions/peers/discovery/machine-addresses.ts';
 import { ownAddress } from '../../../../src/extensions/peers/discovery/own-address.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
 import { createSharing } from '../../../support/peers/create-sharing.ts';
 import { systemClockWith } from '../../../support/time/system-clock-with.ts';
 
@@ -38,15 +38,14 @@ async function found(discovery: object): Promise<Address> {
   return ownAddress(peersOf({ discovery }), systemClock);
 }
 
-test('the address of this machine that discovery lists is its own', async (t) => {
+test('the address of this machine that discovery lists is its own', async () => {
   const own = { host: '127.0.0.1', port: 7946 };
   assert.deepEqual(
     await found({ hosts: ['192.0.2.9:7946', '127.0.0.1:7947', '127.0.0.1:7946'] }),
     own,
   );
   assert.deepEqual(await found({ dns: 'localhost' }), own);
-  const directory = mkdtempSync(join(tmpdir(), 'sluice-peers-'));
-  t.after(() => rmSync(directory, { recursive: true }));
+  const directory = temporaryFolder('peers');
   writeFileSync(join(directory, 'peers.txt'), '192.0.2.9:7946\n127.0.0.1:7946\n');
   assert.deepEqual(await found({ file: join(directory, 'peers.txt') }), own);
 });
