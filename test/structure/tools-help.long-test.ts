@@ -12,11 +12,14 @@ const TOOLS_WITH_SCRIPT = Object.values(manifest.scripts).flatMap(
 );
 const TOOLS_WITHOUT_SCRIPT = [
   'tools/bench/failures.ts',
+  'tools/bench/fleet/main.ts',
   'tools/bench/leases.ts',
   'tools/bench/library.ts',
+  'tools/bench/limits/main.ts',
+  'tools/bench/publish.ts',
   'tools/bench/redis-sizing.ts',
+  'tools/bench/run.ts',
   'tools/bench/transports.ts',
-  'tools/release/executable.ts',
   'tools/release/package.ts',
 ];
 

@@ -48,7 +48,7 @@ const FAILURE_MS = 10_000;
 const RESTART_MS = 2_000;
 const AFTER_MS = 9_000;
 
-const command = new Command('failures.ts')
+const command = new Command('npm run bench -- failures')
   .description('Measures how exact limits are during failures. Needs root.')
   .option('--only <word>', 'a part of the name of a failure or sharing strategy', '')
   .option('--json <file>', 'a file for all numbers')

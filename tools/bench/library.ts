@@ -39,7 +39,7 @@ interface Library extends Started, AsyncDisposable {
   apply(load: Load): Promise<LoadResult>;
 }
 
-const options = new Command('library.ts')
+const options = new Command('npm run bench -- library')
   .description('Compares Sluice with other libraries for Node.js. Run "npm run build" first.')
   .option('--rounds <number>', 'measurements of each library', wholeNumberFrom(1), 5)
   .option('--duration <seconds>', 'duration of a measurement', '0.5')

@@ -46,13 +46,13 @@ function publish(files: readonly string[]): void {
   writeFileSync(PUBLISHED_FILES.chart, formatPlot(stored));
 }
 
-const command = new Command('bench:publish')
+const command = new Command('npm run bench -- publish')
   .description('Puts the results of runs into the table and the chart of the documentation.')
   .argument('[files...]', 'JSON files of runs (default: the latest run)')
   .option('--sharing', 'publish a run of npm run bench -- --sharing')
   .option('--latency', 'publish a run of npm run bench -- --latency')
-  .option('--shipped', 'publish results of tools/bench/shipped.ts')
-  .option('--limits', 'publish two runs of npm run bench:limits')
+  .option('--shipped', 'publish results of npm run bench -- shipped')
+  .option('--limits', 'publish two runs of npm run bench -- limits')
   .parse();
 const files = command.args;
 const { sharing, latency, shipped, limits } = command.opts<{

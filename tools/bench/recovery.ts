@@ -348,7 +348,7 @@ async function measure(store: Store, checkout: string, counters: number) {
   };
 }
 
-const options = new Command('recovery.ts')
+const options = new Command('npm run bench -- recovery')
   .description('Measures a recovery of Redis with many counters.')
   .option('--counters <number>', 'counters with units of the outage', wholeNumberFrom(1_000), 1e5)
   .option('--only <word>', `one of ${Object.keys(STORES).join(' and ')}`, '')

@@ -1,6 +1,6 @@
 /**
  * Measures the cost of a check and the memory of a key in Redis, and prints the table of
- * docs/concepts/benchmarks.md. Run: `npx node tools/bench/redis-sizing.ts`.
+ * docs/concepts/benchmarks.md. Run: `npm run bench -- redis-sizing`.
  */
 
 import { Command } from 'commander';
@@ -103,7 +103,7 @@ async function measure(name: string, policy: Policy): Promise<string> {
   }
 }
 
-new Command('redis-sizing.ts')
+new Command('npm run bench -- redis-sizing')
   .description('Measures the CPU time of a check and the memory of a key in Redis.')
   .parse();
 

@@ -42,7 +42,7 @@ interface Options {
   readonly latency?: true;
 }
 
-const options = new Command('bench')
+const options = new Command('npm run bench -- proxies')
   .description('Compares the CPU time per request and the latency of Sluice and other proxies.')
   .option(
     '--rounds <number>',

@@ -47,7 +47,7 @@ interface Options {
   readonly json?: string;
 }
 
-const command = new Command('shipped')
+const command = new Command('npm run bench -- shipped')
   .description("Measures the bundle with the chart's memory limit and the README's configuration.")
   .addArgument(new Argument('<load>', '1,000 requests/s, or full load').choices(['steady', 'full']))
   .option('--rounds <number>', 'runs of each contestant', wholeNumberFrom(1), 3)

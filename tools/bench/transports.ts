@@ -1,7 +1,7 @@
 /**
  * UDP and TCP between peers: delivery, delay, bytes and CPU time, on loopback and with a packet
  * loss of 0.5, 5 and 20 %. Needs root, `ip` and `nft`, and uses a separate network namespace. Run:
- * `npx node tools/bench/transports.ts`.
+ * `npm run bench -- transports`.
  *
  * Two peers in one process send 400 bytes every 10 ms, with real sockets and signatures. If UDP
  * loses a packet, its counters arrive with the next message, one interval later. TCP retransmits
@@ -114,7 +114,7 @@ function withLoss(percent: number): void {
   }
 }
 
-const { inNamespace } = new Command('transports.ts')
+const { inNamespace } = new Command('npm run bench -- transports')
   .description('Compares UDP with TCP between peers, with packet loss. Needs root, ip and nft.')
   .addOption(new Option('--in-namespace').hideHelp())
   .parse()

@@ -8,7 +8,7 @@ import { showWhole } from '../../src/extensions/replay/numbers.ts';
 export const MAX_SIMULATED_INSTANCES = 500;
 /** The default of `peers.fanout`. */
 const GOSSIP_FANOUT = 3;
-/** The largest fleet that has run against a real Redis, in `npm run bench:fleet`. */
+/** The largest fleet that has run against a real Redis, in `npm run bench -- fleet`. */
 const MAX_TESTED_WITH_REDIS = 1_000;
 const PAGE = 'docs/concepts/fleet-sizes.md';
 

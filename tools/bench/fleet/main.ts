@@ -18,7 +18,7 @@ import { formatResults } from './table.ts';
 /** Each driver needs two instances for its customers. */
 const MIN_INSTANCES = 4;
 
-const USAGE = `Usage: npm run bench:fleet -- [--sizes N,N] [--json FILE] [OPTIONS]
+const USAGE = `Usage: npm run bench -- fleet [--sizes N,N] [--json FILE] [OPTIONS]
 
 Measures what fleets cost a Redis Cluster, and how they get through the restart of a node.
 tools/bench/README.md lists all options.`;

@@ -15,7 +15,7 @@ import { readVersions } from './versions.ts';
 
 const DEFAULT_FILE = join(import.meta.dirname, '../results/limits.json');
 
-const { json } = new Command('bench:limits')
+const { json } = new Command('npm run bench -- limits')
   .description('Compares the limits of Sluice and other proxies, also while Redis fails.')
   .option('--json <file>', 'a file for the results', DEFAULT_FILE)
   .parse()

@@ -46,7 +46,7 @@ export function filesWithLimits(runs: readonly LimitsRun[]): [path: string, text
 
 function readRun(file: string): LimitsRun {
   const run: LimitsRun = JSON.parse(readFileSync(file, 'utf8'));
-  assert(run.fleets !== undefined, `${file} is not a result of npm run bench:limits`);
+  assert(run.fleets !== undefined, `${file} is not a result of npm run bench -- limits`);
   return run;
 }
 

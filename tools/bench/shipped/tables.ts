@@ -182,7 +182,7 @@ export function publishShipped(files: readonly string[]): void {
   assert(files.length > 0, 'name the JSON files to publish');
   for (const file of files) {
     const results: ShippedResults = JSON.parse(readFileSync(file, 'utf8'));
-    assert(results.load !== undefined, `${file} is not a result of tools/bench/shipped.ts`);
+    assert(results.load !== undefined, `${file} is not a result of npm run bench -- shipped`);
     const page = join(CONCEPTS, results.load === 'steady' ? 'latency.md' : 'benchmarks.md');
     writeFileSync(page, withShipped(readFileSync(page, 'utf8'), results));
   }

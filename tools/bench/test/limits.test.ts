@@ -137,6 +137,6 @@ it('the pages show the published runs, which agree', () => {
 
   assert.deepEqual(findDisagreements(...runs), []);
   for (const [path, text] of filesWithLimits(runs)) {
-    assert.equal(readFileSync(path, 'utf8'), text, `${path}: see npm run bench:publish`);
+    assert.equal(readFileSync(path, 'utf8'), text, `${path}: see npm run bench -- publish`);
   }
 });

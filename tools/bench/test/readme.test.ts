@@ -51,6 +51,6 @@ it('the table of the README shows the measurements, the simulation and the fleet
 
 it('the tables of sharing strategies show the stored measurements', () => {
   for (const [path, text] of filesWithSharings()) {
-    assert.equal(readFileSync(path, 'utf8'), text, `${path}: see npm run bench:publish`);
+    assert.equal(readFileSync(path, 'utf8'), text, `${path}: see npm run bench -- publish`);
   }
 });

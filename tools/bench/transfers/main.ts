@@ -40,7 +40,7 @@ function choiceOf(name: string, values: readonly (string | number)[]): Option {
   return new Option(`--${name} <values...>`, 'measure only these').choices(values.map(String));
 }
 
-const options = new Command('transfers')
+const options = new Command('npm run bench -- transfers')
   .description('Measures how long small requests wait beside large transfers.')
   .option('--all', 'choose from the full matrix instead of the short selection')
   .addOption(choiceOf('kind', DIMENSIONS.kind))
