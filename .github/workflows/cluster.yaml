@@ -1,4 +1,4 @@
-# UNTESTED on kind: `npm run test:cluster` has run only on a node that was set up by hand.
+# UNTESTED on kind: tools/cluster-test has run only on a node that was set up by hand.
 name: Cluster
 
 on:
@@ -43,4 +43,4 @@ jobs:
           docker build -t sluice:ci .
           kind create cluster --wait 5m
           kind load docker-image sluice:ci
-      - run: npm run test:cluster -- --context kind-kind --image sluice:ci
+      - run: npx node tools/cluster-test/main.ts --context kind-kind --image sluice:ci

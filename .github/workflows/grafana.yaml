@@ -36,7 +36,7 @@ jobs:
             etcd-client etcd-server prometheus redis-server
       - run: npm ci --no-audit --no-fund
       - name: Open the dashboards in Grafana
-        run: npm run dashboards:check
+        run: npx node tools/demo/check-in-grafana.ts
       - uses: actions/upload-artifact@cf430e030ddbb5b0abf93d22962f4752f3646cd9 # v7.0.2
         if: ${{ !cancelled() }}
         with:

@@ -37,4 +37,4 @@ jobs:
           TAG: ${{ steps.previous.outputs.tag }}
         run: |
           npm ci --no-audit --no-fund
-          npm run test:upgrade -- "$TAG"
+          npx node tools/upgrade-test/main.ts "$TAG"

@@ -1,4 +1,4 @@
-/** The main path builds one system. `npm run test:cluster` runs its commands with real pods. */
+/** The main path builds one system. tools/cluster-test runs its commands with real pods. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';

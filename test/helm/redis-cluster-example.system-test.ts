@@ -1,6 +1,6 @@
 /**
  * Runs the hook and the probe of the Redis Cluster example against real servers.
- * `npm run test:cluster` tests the whole example with real pods.
+ * tools/cluster-test tests the whole example with real pods.
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

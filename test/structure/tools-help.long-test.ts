@@ -8,7 +8,7 @@ import manifest from '../../package.json' with { type: 'json' };
 const ROOT = join(import.meta.dirname, '../..');
 
 const TOOLS_WITH_SCRIPT = Object.values(manifest.scripts).flatMap(
-  (script) => /\bnode ((?:tools\/\S+|helm\/\S+|test\/\w+)\.ts)/.exec(script)?.[1] ?? [],
+  (script) => /\bnode (tools\/\S+\.ts)/.exec(script)?.[1] ?? [],
 );
 const TOOLS_WITHOUT_SCRIPT = [
   'tools/bench/failures.ts',
@@ -20,7 +20,14 @@ const TOOLS_WITHOUT_SCRIPT = [
   'tools/bench/redis-sizing.ts',
   'tools/bench/run.ts',
   'tools/bench/transports.ts',
+  'tools/cluster-test/main.ts',
+  'tools/demo/check-in-grafana.ts',
+  'tools/demo/compare.ts',
+  'tools/demo/picture.ts',
+  'tools/lab/update-docs.ts',
   'tools/release/package.ts',
+  'tools/simulate/find-planted-bugs.ts',
+  'tools/upgrade-test/main.ts',
 ];
 
 function run(tool: string, flag: string) {

@@ -72,7 +72,9 @@ const span = (ms: number): string => (ms < 60_000 ? `${ms / 1_000}s` : `${ms / 6
 const name = ({ limit, windowMs }: Windowed): string =>
   limit < OUT_OF_REACH ? `${limit}/${span(windowMs)}` : `not reached, ${span(windowMs)}`;
 
-new Command('npm run bench -- leases').description('Counts the checks in Redis with and without leases.').parse();
+new Command('npm run bench -- leases')
+  .description('Counts the checks in Redis with and without leases.')
+  .parse();
 
 await using redis = await startRedis();
 process.stdout.write(

@@ -1,4 +1,4 @@
-/** One case of `npm run test:cluster`. */
+/** One case of the cluster test. */
 import type { Release } from './release.ts';
 
 export interface Case {

@@ -1,4 +1,4 @@
-/** The cases of `npm run test:cluster`. Each one continues with the release of the one before. */
+/** The cases of the cluster test. Each one continues with the release of the one before. */
 import assert from 'node:assert/strict';
 import { VALUES } from '../../test/support/docs/main-path.ts';
 import type { Case } from './case.ts';

@@ -1,4 +1,4 @@
-/** `npm run test:cluster`: tests the chart and its guides with real pods. */
+/** Tests the chart and its guides with real pods. */
 import { parseArgs } from 'node:util';
 import { DURATION_HINT, parseDuration } from '../../src/base/units.ts';
 import { CASES } from './cases.ts';
@@ -14,8 +14,8 @@ import { MIN_RATE } from './soak/traffic.ts';
 
 const DEFAULT_RATE = 200;
 
-const USAGE = `Usage: npm run test:cluster -- --context NAME [--image REPOSITORY:TAG]
-                               [--soak DURATION [--rate REQUESTS_PER_SECOND] [--one-worker]]
+const USAGE = `Usage: npx node tools/cluster-test/main.ts --context NAME [--image REPOSITORY:TAG]
+         [--soak DURATION [--rate REQUESTS_PER_SECOND] [--one-worker]]
 
 Installs the chart into a new namespace of the cluster NAME, and deletes that namespace afterwards.
 The current context is never the default: "kubectl config get-contexts" lists the names.

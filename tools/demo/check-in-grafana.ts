@@ -1,6 +1,6 @@
 /**
- * `npm run dashboards:check`: opens the dashboards in the official Grafana image while the demo
- * runs. Exits with 1 if a panel is missing, shows an error or has no data.
+ * Opens the dashboards in the official Grafana image while the demo runs. Exits with 1 if a panel
+ * is missing, shows an error or has no data.
  */
 import assert from 'node:assert/strict';
 import { stderr, stdout } from 'node:process';
@@ -79,7 +79,7 @@ function print(line: string): void {
   stdout.write(`${line}\n`);
 }
 
-new Command('dashboards:check')
+new Command('npx node tools/demo/check-in-grafana.ts')
   .description('Checks every panel of the dashboards in the official Grafana image.')
   .parse();
 

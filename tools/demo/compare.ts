@@ -1,6 +1,6 @@
 /**
- * `npm run demo:compare`: measures the table at the top of the guide that compares the sharing
- * strategies. It takes the configuration and the queries from that guide.
+ * Measures the table at the top of the guide that compares the sharing strategies. It takes the
+ * configuration and the queries from that guide.
  */
 import assert from 'node:assert/strict';
 import { randomInt, randomUUID } from 'node:crypto';
@@ -142,7 +142,7 @@ async function printTable(prometheus: Prometheus): Promise<void> {
   }
 }
 
-new Command('demo:compare')
+new Command('npx node tools/demo/compare.ts')
   .description('Compares the sharing strategies on three instances, in about four minutes.')
   .parse();
 

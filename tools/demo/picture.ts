@@ -1,6 +1,6 @@
 /**
- * `npm run demo:picture`: draws the pictures of the dashboard in `docs/images`. It runs the demo,
- * waits for its steady attack, and photographs the dashboard. This takes about four minutes.
+ * Draws the pictures of the dashboard in `docs/images`. It runs the demo, waits for its steady
+ * attack, and photographs the dashboard. This takes about four minutes.
  */
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
@@ -122,7 +122,7 @@ async function waitForAttack(page: Page): Promise<void> {
   if (!status.includes('Throttling')) throw new Error(`the dashboard reports: ${status}`);
 }
 
-new Command('demo:picture')
+new Command('npx node tools/demo/picture.ts')
   .description('Takes the pictures of the dashboard in docs/images, in about four minutes.')
   .parse();
 

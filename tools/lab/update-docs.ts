@@ -1,6 +1,5 @@
 /**
- * `npm run lab:docs` updates the table of the lab in docs/concepts/sharing.md, and draws the charts
- * of that page.
+ * Updates the table of the lab in docs/concepts/sharing.md, and draws the charts of that page.
  *
  * The table takes too long for a test. This script therefore also saves the output of the lab with
  * its few default runs, from which a test notices that the results have changed.
@@ -31,7 +30,7 @@ function updateTable(): void {
   writeFileSync('tools/lab/test/default-output.txt', runLab());
 }
 
-const { onlyCharts } = new Command('lab:docs')
+const { onlyCharts } = new Command('npx node tools/lab/update-docs.ts')
   .description('Updates the output of the lab in docs/.')
   .option('--only-charts', 'keep the table, which takes minutes to simulate')
   .parse()

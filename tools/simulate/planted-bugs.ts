@@ -1,6 +1,6 @@
 /**
- * Bugs that the simulator or a test must notice. `npm run simulate:bugs` plants them in a copy of
- * the product, one at a time. If you change the original text of a bug, update its entry.
+ * Bugs that the simulator or a test must notice. find-planted-bugs.ts plants them in a copy of the
+ * product, one at a time. If you change the original text of a bug, update its entry.
  */
 
 /** A mistake in the product, as the replacement of a text that occurs once in its file. */

@@ -1,6 +1,6 @@
 /**
- * `npm run test:upgrade -- REF`: replaces a fleet of the version REF by this version under load,
- * and then rolls it back, once on Redis and once as peers.
+ * Replaces a fleet of an earlier version by this version under load, and then rolls it back, once
+ * on Redis and once as peers.
  *
  * Before the first replacement and after each one, every instance writes new state, and every
  * instance must know all state so far. So each version reads what the other one has written, both
@@ -253,7 +253,7 @@ async function upgradeAndRollBack(fleet: Fleet, scenario: Scenario, earlier: Pro
 }
 
 const [ref = ''] = program
-  .name('test:upgrade')
+  .name('npx node tools/upgrade-test/main.ts')
   .description('Upgrades a fleet from an earlier version under load, and rolls it back.')
   .argument('<ref>', 'tag or commit of the earlier version, such as v0.1.0')
   .parse().args;

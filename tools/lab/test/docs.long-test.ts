@@ -22,5 +22,9 @@ it('the documentation shows what the lab draws', async () => {
 
   const generated = readFileSync(join(copy, IMAGE), 'utf8');
   const committed = readFileSync(join(ROOT, IMAGE), 'utf8');
-  assert.equal(committed, generated, `${IMAGE} is outdated: run \`npm run lab:docs\``);
+  assert.equal(
+    committed,
+    generated,
+    `${IMAGE} is outdated: run \`npx node tools/lab/update-docs.ts\``,
+  );
 });

@@ -19,7 +19,11 @@ describe('the lab', () => {
 
     // The table in docs/ has more runs, and is generated together with this file.
     const saved = readFileSync(join(import.meta.dirname, 'default-output.txt'), 'utf8');
-    assert.equal(output, saved, 'the published results are outdated: run `npm run lab:docs`');
+    assert.equal(
+      output,
+      saved,
+      'the results are outdated: run `npx node tools/lab/update-docs.ts`',
+    );
   });
 
   it('prints a row before later rows are simulated', async () => {

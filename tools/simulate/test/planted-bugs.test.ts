@@ -1,4 +1,4 @@
-/** Keeps the planted bugs of `npm run simulate:bugs` in step with the product. */
+/** Keeps the planted bugs in step with the product. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';

@@ -1,4 +1,6 @@
-# `npm run proto` generates the code for the .proto files of this folder.
+# To generate the code for the .proto files, run this command in this folder:
+#
+#   npx --yes -p @bufbuild/buf@1.76.0 -p @bufbuild/protoc-gen-es@2.17.0 buf generate
 version: v2
 clean: true
 plugins:
