@@ -4,6 +4,7 @@
  */
 
 import { once } from 'node:events';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
 import { end, spawnOwned } from '../../test/support/machine/child.ts';
@@ -11,6 +12,7 @@ import { startRedis } from '../../test/support/servers/redis.ts';
 import { wholeNumberFrom } from '../whole-number.ts';
 import type { Algorithm, LibrarySetting, Load, LoadResult, Started } from './library-process.ts';
 import { describeMachine } from './machine.ts';
+import { installPackages } from './programs.ts';
 import { median } from './results.ts';
 
 const ALGORITHMS: Readonly<Record<LibrarySetting['library'], readonly Algorithm[]>> = {
@@ -47,6 +49,7 @@ const options = new Command('npm run bench -- library')
   .parse()
   .opts<{ rounds: number; duration: string; only: string }>();
 
+await installPackages(join(import.meta.dirname, 'contestants/libraries'));
 await using redis = await startRedis();
 const wanted = Object.entries(ALGORITHMS)
   .flatMap(([library, algorithms]) =>

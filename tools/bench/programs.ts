@@ -1,7 +1,8 @@
 /** Installs proxies and servers when a benchmark needs them for the first time. */
-import { execFileSync } from 'node:child_process';
+import { execFile, execFileSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { requireServer } from '../../test/support/servers/servers.ts';
 
 const FOLDER = join(import.meta.dirname, 'programs');
@@ -34,4 +35,13 @@ export const LATENCY_SERVERS = [
 export function installServers(servers: readonly string[]): void {
   const script = join(import.meta.dirname, '../../test/support/servers/install-servers.ts');
   execFileSync(process.execPath, [script, ...servers], { stdio: 'inherit' });
+}
+
+/**
+ * Installs the npm packages of a contestant. Its folder has a package.json of its own, so that
+ * `npm ci` of Sluice does not install them.
+ */
+export async function installPackages(folder: string): Promise<void> {
+  const install = ['ci', '--prefer-offline', '--ignore-scripts', '--no-audit'];
+  await promisify(execFile)('npm', install, { cwd: folder });
 }

@@ -1,13 +1,11 @@
 /** Starts a gateway made of common npm packages as a contestant of the proxy benchmark. */
-import { execFile } from 'node:child_process';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { freePort } from '../../../test/support/machine/free-port.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { WINDOW_SECONDS } from '../contestant.ts';
 import { startServer } from '../process.ts';
+import { installPackages } from '../programs.ts';
 
-/** It has a package.json of its own, so that `npm ci` of Sluice does not install its packages. */
 const FOLDER = join(import.meta.dirname, 'http-proxy');
 
 /**
@@ -15,8 +13,7 @@ const FOLDER = join(import.meta.dirname, 'http-proxy');
  * supports only a limit in Redis, over HTTP/1.1 without TLS.
  */
 export async function startHttpProxy({ upstream, redisPort, limit }: Setting): Promise<Running> {
-  const install = ['ci', '--prefer-offline', '--ignore-scripts', '--no-audit'];
-  await promisify(execFile)('npm', install, { cwd: FOLDER });
+  await installPackages(FOLDER);
 
   const port = await freePort();
   const settings = {
