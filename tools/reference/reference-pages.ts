@@ -28,6 +28,10 @@ export interface ReferencePage {
 export async function referencePages(): Promise<ReferencePage[]> {
   const { exposition, openApi } = await inspectInstance();
   const rules = readFileSync(join(ROOT, 'helm/sluice/rules/sluice.rules.yaml'), 'utf8');
+  // Other systems lack some metrics of a process, so they leave that table as it is.
+  const processMetrics = process.platform === 'linux' && {
+    'process-metrics': metricTable(exposition, ['process_', 'nodejs_']),
+  };
 
   return [
     pageWith('docs/reference/configuration.md', settingSections()),
@@ -35,7 +39,7 @@ export async function referencePages(): Promise<ReferencePage[]> {
     pageWith('docs/reference/admin-api.md', { routes: adminRouteTable(openApi) }),
     pageWith('docs/reference/metrics.md', {
       'sluice-metrics': metricTable(exposition, ['sluice_']),
-      'process-metrics': metricTable(exposition, ['process_', 'nodejs_']),
+      ...processMetrics,
       alerts: alertTable(rules),
     }),
     pageWith('docs/reference/errors.md', {
