@@ -1,4 +1,4 @@
-/** Lists the imports of src/, for the tests of its structure. */
+/** Lists the imports of source files, without loading them. */
 import { globSync, readFileSync } from 'node:fs';
 import { join, posix, sep } from 'node:path';
 
@@ -17,15 +17,19 @@ export interface SourceImport {
   readonly isFile: boolean;
 }
 
+/** Returns the names of the modules that a file imports, as they are written there. */
+export function importedModules(path: string): string[] {
+  return Array.from(readFileSync(path, 'utf8').matchAll(MODULE_NAME), ([, name = '']) => name);
+}
+
 /** Returns all imports in src/, including those of types and those that are loaded on demand. */
 export function sourceImports(): SourceImport[] {
   const paths = globSync('**/*.{ts,mts,cts,js,mjs,cjs}', { cwd: SRC });
 
   return paths.flatMap((path) => {
     const file = path.replaceAll(sep, posix.sep);
-    const matches = readFileSync(join(SRC, path), 'utf8').matchAll(MODULE_NAME);
 
-    return Array.from(matches, ([, name = '']) => {
+    return importedModules(join(SRC, path)).map((name) => {
       const isFile = name.startsWith('.');
       return { file, target: isFile ? posix.join(file, '..', name) : name, isFile };
     });
