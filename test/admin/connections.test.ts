@@ -9,8 +9,8 @@ import { connect } from 'node:net';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import { startAdmin } from '../support/instances/admin-server.ts';
-import { RawClient } from '../support/instances/proxy.ts';
 
 test('health probes succeed while one client opens too many connections', async () => {
   const warnings: unknown[] = [];

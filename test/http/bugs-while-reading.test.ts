@@ -4,14 +4,9 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { silentLogger } from '../../src/base/logger.ts';
 import { OpenConnection } from '../../src/overload/connection-limits.ts';
+import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { get, RawHttp2Client } from '../support/clients/raw-http2.ts';
-import {
-  echo,
-  exchange,
-  RawClient,
-  startProxy,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../support/instances/proxy.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -50,6 +45,6 @@ for (const [version, sendRequest] of Object.entries(CLIENTS)) {
       [{ where: 'client connection', type: 'TypeError', reason: 'an injected bug' }],
     );
     assert.match(String(logged[0]?.stack), /brokenStep .*bugs-while-reading\.test\.ts:\d+/);
-    assert.equal((await exchange(t, port, GET)).status, 200);
+    assert.equal((await rawRequest(t, port, GET)).status, 200);
   });
 }

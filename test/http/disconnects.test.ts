@@ -5,11 +5,10 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
+import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
 import {
   DENIED,
   limitSet,
-  parseResponse,
-  RawClient,
   startProxy,
   startRawUpstream,
   startUpstream,

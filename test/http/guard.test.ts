@@ -11,8 +11,9 @@ import { test } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import { ErrorLog, silentLogger } from '../../src/base/logger.ts';
 import { runGuarded } from '../../src/http/guard.ts';
+import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { exchange, RawClient, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: example.com\r\n\r\n';
@@ -118,7 +119,7 @@ for (const method of ['write', 'uncork'] as const) {
       upstream: { maxConnections: 1, ejectAfter: 1 },
     });
     const sendTwice = async (request: string): Promise<string[]> => {
-      const responses = [await exchange(t, port, request), await exchange(t, port, request)];
+      const responses = [await rawRequest(t, port, request), await rawRequest(t, port, request)];
       return responses.map(({ status, body }) => (status === 200 ? body : `${status}`)).sort();
     };
 

@@ -2,14 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Decision } from '../../src/sharing/strategy.ts';
+import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { bench, concurrency, facts, field, limit } from '../support/instances/limiter.ts';
-import {
-  echo,
-  exchange,
-  RawClient,
-  startProxy,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const per = (count: number, windowMs = 60_000): { count: number; windowMs: number } => ({
@@ -113,7 +108,7 @@ describe('an evaluation', () => {
     pending[0]?.();
     await eventually('the release', () => redis.releases === 1);
     redis.reserve = reserve;
-    assert.equal((await exchange(t, port, GET)).status, 200);
+    assert.equal((await rawRequest(t, port, GET)).status, 200);
     await eventually('the release after a response', () => redis.releases === 2);
     assert.equal(redis.permits.size, 0);
   });

@@ -5,9 +5,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { rawRequest } from '../support/clients/raw-http.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
-import { exchange, startUpstream } from '../support/instances/proxy.ts';
+import { startUpstream } from '../support/instances/proxy.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 
@@ -335,11 +336,11 @@ test('random requests neither pass a used-up limit nor cause an unexpected error
   await using issuer = await startIssuer();
   await using app = await startApp(configFor(upstream.origin, issuer));
   const statusOf = async (group: Group, request: FuzzRequest): Promise<number> =>
-    (await exchange(t, app.port, requestText(group, request))).status;
+    (await rawRequest(t, app.port, requestText(group, request))).status;
 
   // A request without a body or credentials fits into each quota, and uses up the limit by address.
   for (const group of ['used-up', 'by-body']) {
-    const first = await exchange(t, app.port, `GET /${group}/ HTTP/1.1\r\nHost: h\r\n\r\n`);
+    const first = await rawRequest(t, app.port, `GET /${group}/ HTTP/1.1\r\nHost: h\r\n\r\n`);
     assert.equal(first.status, 200, first.body);
   }
   const photo = { ...PLAIN_REQUEST, body: PHOTO };

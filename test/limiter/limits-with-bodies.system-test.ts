@@ -8,9 +8,9 @@ import { JsonFields } from '../../src/request/body/json-fields.ts';
 import { KeyReader } from '../../src/request/keys/key.ts';
 import type { RequestOptions } from '../support/clients/http.ts';
 import { request, startUpstream } from '../support/clients/http.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import type { ForwardAuthApp } from '../support/instances/app.ts';
 import { startAppWithForwardAuth } from '../support/instances/app.ts';
-import { RawClient } from '../support/instances/proxy.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 
 const PATH = '/v1/chat/completions';

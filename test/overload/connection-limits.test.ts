@@ -2,13 +2,9 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
+import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
 import type { RunningProxy } from '../support/instances/proxy.ts';
-import {
-  parseResponse,
-  RawClient,
-  startProxy,
-  startRawUpstream,
-} from '../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';

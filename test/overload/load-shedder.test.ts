@@ -10,8 +10,9 @@ import type { ProcessMemory } from '../../src/overload/memory-gauge.ts';
 import { MemoryGauge } from '../../src/overload/memory-gauge.ts';
 import type { Service } from '../../src/proxy/service.ts';
 import { Connection, request } from '../support/clients/http.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../support/clients/raw-http2.ts';
-import { RawClient, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { systemClockWith } from '../support/time/system-clock-with.ts';
 

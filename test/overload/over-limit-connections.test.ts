@@ -5,14 +5,9 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { ServerConfig } from '../../src/config/config.ts';
 import { MAX_OVER_LIMIT } from '../../src/overload/connection-limits.ts';
+import { parseResponse, RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { FRAMES, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
-import {
-  exchange,
-  parseResponse,
-  RawClient,
-  startProxy,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -62,7 +57,7 @@ for (const limit of ['maxConnections', 'maxConnectionsPerClient'] as const) {
       const { port, gateway } = await startAtLimit(t, server);
       await RawClient.open(t, port);
       await eventually('the silent connection', () => gateway.connections === LIMIT + 1);
-      assert.equal((await exchange(t, port, GET)).status, 503);
+      assert.equal((await rawRequest(t, port, GET)).status, 503);
     });
 
     test('all get their 503 if they arrive in a burst', async (t) => {
@@ -78,7 +73,7 @@ for (const limit of ['maxConnections', 'maxConnectionsPerClient'] as const) {
       const inFlight = gateway.inFlight;
       held[0]?.end();
       await eventually('the end of a request', () => gateway.inFlight < inFlight);
-      assert.equal((await exchange(t, port, GET)).status, 200);
+      assert.equal((await rawRequest(t, port, GET)).status, 200);
     });
   });
 }

@@ -9,6 +9,7 @@ import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { LimitSet } from '../../src/limiter/limit-set.ts';
 import type { Service } from '../../src/proxy/service.ts';
 import type { NeededBody } from '../../src/request/body/request-fields.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -27,7 +28,6 @@ import type { GatewayOptions } from '../support/instances/proxy.ts';
 import {
   DENIED,
   limitSet,
-  RawClient,
   startProxy,
   startUpstream,
 } from '../support/instances/proxy.ts';

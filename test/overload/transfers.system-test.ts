@@ -18,11 +18,12 @@ import {
 } from '../../src/overload/read-scheduler.ts';
 import { PARTIAL_HEADER_BYTES } from '../../src/overload/transfer.ts';
 import { openSession } from '../support/clients/node-http2.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, GET, headers, PREFACE } from '../support/clients/raw-http2.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { tlsWith } from '../support/inputs/listener-tls.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { DENIED, limitSet, RawClient, startProxy } from '../support/instances/proxy.ts';
+import { DENIED, limitSet, startProxy } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';

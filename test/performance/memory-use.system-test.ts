@@ -31,6 +31,7 @@ import { HpackDecoder, HpackEncoder } from '../../src/http/http2/hpack.ts';
 import { normalizeHost } from '../../src/request/host.ts';
 import { NormalizedRequest } from '../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
+import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import {
   FRAMES,
   frame,
@@ -42,14 +43,7 @@ import {
 } from '../support/clients/raw-http2.ts';
 import { startInstance } from '../support/conformance/transport.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import {
-  exchange,
-  limitSet,
-  RawClient,
-  respondWith,
-  startProxy,
-  startRawUpstream,
-} from '../support/instances/proxy.ts';
+import { limitSet, respondWith, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
 import { network } from '../support/peers/networks.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -404,7 +398,7 @@ for (const [name, input] of Object.entries(INCOMPLETE_INPUTS)) {
       const client = await RawClient.open(t, port);
       client.send(input);
       // Sluice reads the input during this request. Other work then uses up the current pool.
-      await exchange(t, port, `${PROXY_HEADER}GET / HTTP/1.1\r\nHost: h\r\n\r\n`);
+      await rawRequest(t, port, `${PROXY_HEADER}GET / HTTP/1.1\r\nHost: h\r\n\r\n`);
       for (let part = 0; part < 4; part++) Buffer.allocUnsafe(Buffer.poolSize / 4);
     }
 

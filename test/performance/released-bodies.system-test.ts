@@ -12,12 +12,12 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { MAX_READ_BYTES } from '../../src/proxy/awaited-body.ts';
 import { openSession } from '../support/clients/node-http2.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import { startApp } from '../support/instances/app.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
 import {
   limitSet,
   noLimits,
-  RawClient,
   startProxy,
   startRawUpstream,
 } from '../support/instances/proxy.ts';

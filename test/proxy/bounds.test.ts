@@ -5,16 +5,8 @@ import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
-import {
-  echo,
-  exchange,
-  parseResponse,
-  RawClient,
-  startProxy,
-  startRawUpstream,
-  startUpstream,
-  values,
-} from '../support/instances/proxy.ts';
+import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
+import { echo, startProxy, startRawUpstream, startUpstream } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -27,13 +19,13 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     const { port, events } = await startProxy(t, {
       server: { maxHeaderBytes: 4_096, maxHeaderCount: 20 },
     });
-    const large = await exchange(
+    const large = await rawRequest(
       t,
       port,
       `GET / HTTP/1.1\r\nHost: h\r\nX: ${'x'.repeat(5_000)}\r\n\r\n`,
     );
     assert.equal(large.status, 431);
-    const many = await exchange(
+    const many = await rawRequest(
       t,
       port,
       `GET / HTTP/1.1\r\nHost: h\r\n${'X: 1\r\n'.repeat(20)}\r\n`,
@@ -45,7 +37,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('rejects a declared body over the limit with 413, before the limiter runs', async (t) => {
     const { port } = await startProxy(t, { server: { maxBodyBytes: 1_000 } });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1001\r\n\r\n',
@@ -193,7 +185,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     first?.send(GET);
     await first?.until((text) => text.includes('200 OK'));
     await eventually('the end of the request', () => gateway.inFlight === 0);
-    assert.equal((await exchange(t, port, GET)).status, 200);
+    assert.equal((await rawRequest(t, port, GET)).status, 200);
     await second?.closed();
     assert.deepEqual([first?.ended, third?.ended], [false, false]);
     assert.deepEqual(closed, ['total_limit']);

@@ -9,13 +9,8 @@ import { seededRandom } from '../../src/base/random.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
-import {
-  parseResponse,
-  RawClient,
-  SERVER,
-  snapshotOf,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
+import { SERVER, snapshotOf, startUpstream } from '../support/instances/proxy.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
 import { eventually } from '../support/time/eventually.ts';
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -13,7 +14,6 @@ import {
 } from '../support/clients/raw-http2.ts';
 import { logLines, startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
-import { RawClient } from '../support/instances/proxy.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { eventually } from '../support/time/eventually.ts';

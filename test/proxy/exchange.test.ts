@@ -5,19 +5,16 @@ import { silentLogger } from '../../src/base/logger.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
+import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
 import {
   DENIED,
   echo,
-  exchange,
   limitSet,
-  parseResponse,
-  RawClient,
   respondWith,
   route,
   startProxy,
   startRawUpstream,
   startUpstream,
-  values,
 } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -34,7 +31,7 @@ describe('decisions', { concurrency: true }, () => {
       servers: [upstream.origin],
       limits: limitSet(() => DENIED),
     });
-    const response = await exchange(t, port, GET);
+    const response = await rawRequest(t, port, GET);
     assert.equal(response.status, 429);
     assert.equal(response.body, '{"title":"over the limit"}');
     assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
@@ -57,7 +54,7 @@ describe('decisions', { concurrency: true }, () => {
     );
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
     const { port } = await startProxy(t, { servers: [upstream.origin], limits });
-    const { fields } = await exchange(t, port, GET);
+    const { fields } = await rawRequest(t, port, GET);
     assert.deepEqual(values(fields, 'ratelimit'), ['ours']);
     assert.deepEqual(values(fields, 'x'), ['1']);
   });
@@ -65,7 +62,7 @@ describe('decisions', { concurrency: true }, () => {
   test('upstream errors also have the fields of the limiter', async (t) => {
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
     const { port } = await startProxy(t, { limits });
-    const response = await exchange(t, port, GET);
+    const response = await rawRequest(t, port, GET);
     assert.equal(response.status, 502);
     assert.deepEqual(values(response.fields, 'ratelimit'), ['ours']);
   });
@@ -82,7 +79,7 @@ describe('decisions', { concurrency: true }, () => {
       limits,
       trustedProxies: ['127.0.0.1'],
     });
-    await exchange(
+    await rawRequest(
       t,
       port,
       'PUT /a%2Fb/%7e?q=%31 HTTP/1.1\r\nHost: H.example:80\r\nX-Api-Key: k\r\n' +
@@ -122,7 +119,7 @@ describe('decisions', { concurrency: true }, () => {
       upstream: { retries: 0 },
     });
     for (const path of ['/ok', '/die'])
-      await exchange(t, port, `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
+      await rawRequest(t, port, `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
     for (const path of ['/half', '/hang']) {
       const raw = await RawClient.open(t, port);
       raw.send(`GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`);
@@ -199,7 +196,7 @@ describe('decisions', { concurrency: true }, () => {
         logger: { ...silentLogger, error },
       });
 
-      assert.equal((await exchange(t, port, GET)).status, 200);
+      assert.equal((await rawRequest(t, port, GET)).status, 200);
       await eventually('the end of the request', () => gateway.inFlight === 0);
       assert.equal(error.mock.callCount(), 1);
     }
@@ -209,7 +206,7 @@ describe('decisions', { concurrency: true }, () => {
     const upstream = await startUpstream(t, echo);
     const limits = limitSet(async () => ({ ...UNLIMITED, shadowDenied: ['test'] }));
     const { port, event } = await startProxy(t, { servers: [upstream.origin], limits });
-    assert.equal((await exchange(t, port, GET)).status, 200);
+    assert.equal((await rawRequest(t, port, GET)).status, 200);
     const { outcome, violated } = await event(0);
     assert.deepEqual({ outcome, violated }, { outcome: 'shadow_denied', violated: ['test'] });
   });
@@ -248,7 +245,7 @@ describe('decisions', { concurrency: true }, () => {
 
   test('a request without a route gets a 404, and counts as an error without one', async (t) => {
     const { port, event } = await startProxy(t, { routes: [] });
-    assert.equal((await exchange(t, port, GET)).status, 404);
+    assert.equal((await rawRequest(t, port, GET)).status, 404);
     const { outcome, route, error } = await event(0);
     assert.deepEqual({ outcome, route, error }, { outcome: 'error', route: '', error: 'no_route' });
   });
@@ -271,7 +268,7 @@ describe('decisions', { concurrency: true }, () => {
       '/b HTTP/1.1\r\nHost: a\r\nContent-Length: 11',
       '/a HTTP/1.1\r\nHost: a\r\nContent-Length: 11',
     ]) {
-      const { body } = await exchange(t, port, `POST ${request.trimEnd()}\r\n\r\n`);
+      const { body } = await rawRequest(t, port, `POST ${request.trimEnd()}\r\n\r\n`);
       codes.push((JSON.parse(body) as { code: string }).code);
     }
     assert.deepEqual(codes, [

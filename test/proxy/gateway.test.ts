@@ -7,16 +7,13 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
+import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
 import {
-  exchange,
-  parseResponse,
-  RawClient,
   route,
   SERVER,
   snapshotOf,
   startProxy,
   startUpstream,
-  values,
 } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
@@ -113,12 +110,12 @@ describe('lifecycle', { concurrency: true }, () => {
     a.server.on('connection', () => connections.a++);
     b.server.on('connection', () => connections.b++);
     const { port, gateway } = await startProxy(t, { servers: [a.origin] });
-    assert.equal((await exchange(t, port, GET)).body, 'a');
+    assert.equal((await rawRequest(t, port, GET)).body, 'a');
     gateway.apply(snapshotOf({ servers: [a.origin], routes: [route({ name: 'renamed' })] }));
-    assert.equal((await exchange(t, port, GET)).body, 'a');
+    assert.equal((await rawRequest(t, port, GET)).body, 'a');
     assert.equal(connections.a, 1, 'the connection was kept');
     gateway.apply(snapshotOf({ servers: [b.origin] }));
-    assert.equal((await exchange(t, port, GET)).body, 'b');
+    assert.equal((await rawRequest(t, port, GET)).body, 'b');
     await eventually('the connection to the removed server to close', () => a.sockets.size === 0);
   });
 

@@ -9,8 +9,9 @@ import { describe, test } from 'node:test';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../support/clients/node-http2.ts';
+import { rawRequest } from '../support/clients/raw-http.ts';
 import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { DENIED, exchange, limitSet, startProxy } from '../support/instances/proxy.ts';
+import { DENIED, limitSet, startProxy } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const GRPC = 'application/grpc';
@@ -97,7 +98,7 @@ describe('a CANCEL of the server', { concurrency: true }, () => {
     assert.equal(headers['grpc-status'], '1');
 
     const fields = 'Host: h\r\nContent-Type: application/grpc-web\r\nContent-Length: 1';
-    const { status } = await exchange(t, gateway.port, `POST / HTTP/1.1\r\n${fields}\r\n\r\nx`);
+    const { status } = await rawRequest(t, gateway.port, `POST / HTTP/1.1\r\n${fields}\r\n\r\nx`);
     assert.equal(status, 200);
     assert.equal((await gateway.event(1)).error, 'call_canceled');
   });

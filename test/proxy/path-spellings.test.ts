@@ -12,13 +12,13 @@ import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';
+import { rawRequest } from '../support/clients/raw-http.ts';
 import { LOGIN_SPELLINGS } from '../support/inputs/path-spellings.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
 import type { Echoed } from '../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
-  exchange,
   limitSet,
   noLimits,
   original,
@@ -44,7 +44,7 @@ function routes(counted: string[], pathMode: 'loose' | 'exact' = 'loose'): Route
 }
 
 async function send(t: TestContext, port: number, target: string, method = 'GET') {
-  return exchange(t, port, `${method} ${target} HTTP/1.1\r\nHost: h\r\n\r\n`);
+  return rawRequest(t, port, `${method} ${target} HTTP/1.1\r\nHost: h\r\n\r\n`);
 }
 
 describe('a limit on /login', () => {

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { quotaExceeded } from '../../src/limiter/responses/problem.ts';
-import { DENIED, exchange, limitSet, startProxy, values } from '../support/instances/proxy.ts';
+import { rawRequest, values } from '../support/clients/raw-http.ts';
+import { DENIED, limitSet, startProxy } from '../support/instances/proxy.ts';
 
 function requestWith(fields = '', start = 'GET / HTTP/1.1'): string {
   return `${start}\r\nHost: h\r\n${fields}\r\n`;
@@ -24,7 +25,7 @@ it('a denial has nothing of the request before it', async (t) => {
   const { port } = await startProxy(t, { servers: ['http://127.0.0.1:1'], limits });
   const marks = VARIANTS.map(([, mark]) => mark);
   const marksOf = async (request: string): Promise<string[]> => {
-    const { fields, body } = await exchange(t, port, request);
+    const { fields, body } = await rawRequest(t, port, request);
     return marks.filter((mark) => `${fields.join()}${body}`.includes(mark));
   };
 
@@ -37,8 +38,8 @@ it('a denial has nothing of the request before it', async (t) => {
     assert.deepEqual(await marksOf(PLAIN), []);
   }
 
-  const head = await exchange(t, port, requestWith('', 'HEAD / HTTP/1.1'));
-  const get = await exchange(t, port, PLAIN);
+  const head = await rawRequest(t, port, requestWith('', 'HEAD / HTTP/1.1'));
+  const get = await rawRequest(t, port, PLAIN);
   assert.equal(head.body, '');
   assert.deepEqual(values(head.fields, 'content-length'), [String(get.body.length)]);
 });
@@ -49,7 +50,7 @@ it('a body that is not ASCII is sent and reported in bytes of UTF-8', async (t) 
   const { port, event } = await startProxy(t, { servers: ['http://127.0.0.1:1'], limits });
 
   for (let i = 0; i < 2; i++) {
-    const response = await exchange(t, port, PLAIN);
+    const response = await rawRequest(t, port, PLAIN);
     assert.equal(Buffer.from(response.body, 'latin1').toString(), body);
     assert.equal((await event(i)).bytesOut, Buffer.byteLength(body));
   }

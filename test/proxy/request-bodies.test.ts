@@ -10,18 +10,15 @@ import { MAX_READ_BYTES } from '../../src/proxy/awaited-body.ts';
 import { JsonFields } from '../../src/request/body/json-fields.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { openSession } from '../support/clients/node-http2.ts';
+import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
-  exchange,
   limitSet,
-  parseResponse,
-  RawClient,
   startProxy,
   startRawUpstream,
   startUpstream,
-  values,
 } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -75,7 +72,7 @@ test('forwards a body that a limit has read, byte for byte', async (t) => {
     [`${chunked(body.slice(0, 9), body.slice(9))}\r\n`, body],
     [post(ofSize(1_000_000)), ofSize(1_000_000)],
   ] as const) {
-    const { status, body: text } = await exchange(t, port, request);
+    const { status, body: text } = await rawRequest(t, port, request);
     assert.equal(status, 200);
     const echoed: Echoed = JSON.parse(text);
     assert.ok(echoed.body === sent);
@@ -93,7 +90,7 @@ test('reads a long JSON body in steps, so that other requests do not wait', asyn
     write.call(this, chunk);
   });
   const { port, users } = await startLimited(t);
-  assert.equal((await exchange(t, port, post(ofSize(8_000_000)))).status, 200);
+  assert.equal((await rawRequest(t, port, post(ofSize(8_000_000)))).status, 200);
   assert.deepEqual(users, ['ann']);
   assert(Math.max(...sizes) < 100_000, `${Math.max(...sizes)} bytes at once`);
 });
@@ -109,7 +106,7 @@ test('denies by a field of the body, and serves the next request on the connecti
 test('decides on requests without a body at once', async (t) => {
   const { port, users } = await startLimited(t);
   for (const request of ['GET / HTTP/1.1\r\nHost: a\r\n\r\n', post(''), `${chunked()}\r\n`]) {
-    assert.equal((await exchange(t, port, request)).status, 200);
+    assert.equal((await rawRequest(t, port, request)).status, 200);
   }
   assert.deepEqual(users, [undefined, undefined, undefined]);
 });
@@ -136,7 +133,7 @@ test('rejects a body that a limit cannot read if it has to', async (t) => {
 test('forwards a body that a limit cannot read if it does not have to', async (t) => {
   const { port, users } = await startLimited(t, {}, false);
   for (const [, , request] of UNREADABLE) {
-    const { status, body } = await exchange(t, port, request);
+    const { status, body } = await rawRequest(t, port, request);
     assert.equal(status, 200);
     const echoed: Echoed = JSON.parse(body);
     assert.ok(request.includes(echoed.body) && echoed.body.length > 1);
@@ -153,7 +150,7 @@ test('sends 100 Continue only if the body can be read', async (t) => {
   client.send('{"username":"ann"}');
   await client.until((text) => text.includes('HTTP/1.1 200'));
   assert.equal(client.text.match(/100 Continue/g)?.length, 1);
-  const { status } = await exchange(
+  const { status } = await rawRequest(
     t,
     port,
     `${HEAD}Expect: 100-continue\r\nContent-Length: 9000000\r\n\r\n`,
@@ -163,7 +160,11 @@ test('sends 100 Continue only if the body can be read', async (t) => {
 
 test('forwards trailers', async (t) => {
   const { port } = await startLimited(t);
-  const { body } = await exchange(t, port, `${chunked('{"username":"ann"}')}X-Checksum: 7\r\n\r\n`);
+  const { body } = await rawRequest(
+    t,
+    port,
+    `${chunked('{"username":"ann"}')}X-Checksum: 7\r\n\r\n`,
+  );
   const echoed: Echoed = JSON.parse(body);
   assert.deepEqual([echoed.body, echoed.rawTrailers], ['{"username":"ann"}', ['X-Checksum', '7']]);
 });
@@ -186,7 +187,7 @@ test('sends the whole body again in a retry', async (t) => {
   });
   const body = ofSize(1_000_000);
   for (let i = 0; i < 2; i++) {
-    const response = await exchange(t, port, post(body).replace('POST', 'PUT'));
+    const response = await rawRequest(t, port, post(body).replace('POST', 'PUT'));
     assert.equal(response.status, 200);
     assert.ok((JSON.parse(response.body) as Echoed).body === body);
   }

@@ -7,14 +7,9 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { serverSettings } from '../../src/config/schema/server.ts';
 import { upstreamSettings } from '../../src/config/schema/upstreams.ts';
+import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
 import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import {
-  parseResponse,
-  RawClient,
-  respondWith,
-  startProxy,
-  startRawUpstream,
-} from '../support/instances/proxy.ts';
+import { respondWith, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';
 

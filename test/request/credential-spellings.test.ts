@@ -7,19 +7,12 @@ import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.t
 import type { Explanation } from '../../src/limiter/deciding/request-decision.ts';
 import type { LimitSet } from '../../src/limiter/limit-set.ts';
 import { Router } from '../../src/proxy/router.ts';
+import { rawRequest, values } from '../support/clients/raw-http.ts';
 import type { CredentialKind, CredentialRequest } from '../support/inputs/credential-spellings.ts';
 import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/inputs/credential-spellings.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
 import type { Echoed } from '../support/instances/proxy.ts';
-import {
-  echo,
-  exchange,
-  original,
-  route,
-  startProxy,
-  startUpstream,
-  values,
-} from '../support/instances/proxy.ts';
+import { echo, original, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
 
 const KINDS = Object.keys(CREDENTIAL_SPELLINGS) as CredentialKind[];
 
@@ -70,13 +63,13 @@ describe('a credential has one counter, however it is spelled', () => {
       const spellings = CREDENTIAL_SPELLINGS[kind];
       for (const [i, { title, expected, request }] of spellings.entries()) {
         const value = `k3y${i}x`;
-        const plain = await exchange(
+        const plain = await rawRequest(
           t,
           port,
           headOf(spellings[0]?.request(value, '') ?? request(value, '')),
         );
         assert.equal(plain.status, 200);
-        const response = await exchange(t, port, headOf(request(value, `other${i}`)));
+        const response = await rawRequest(t, port, headOf(request(value, `other${i}`)));
         assert.equal(response.status, SECOND_STATUS[expected], title);
         if (expected === 'removed') {
           const { rawHeaders } = JSON.parse(response.body) as Echoed;
@@ -149,7 +142,7 @@ describe('requests are not changed', () => {
       const upstream = await startUpstream(t, echo);
       const limits = limitsBy(kind, 'shadow');
       const { port } = await startProxy(t, { servers: [upstream.origin], limits });
-      const response = await exchange(t, port, request);
+      const response = await rawRequest(t, port, request);
       assert.equal(response.status, 200);
       const { rawHeaders } = JSON.parse(response.body) as Echoed;
       for (const field of FIELDS) assert.ok(rawHeaders.includes(field.split(': ')[1] ?? ''), field);
@@ -164,7 +157,7 @@ describe('requests are not changed', () => {
     });
     const cookies = ['a={"b": "c=d"}; x=1,y="z="; sid=1; e', 'Sid=2', 'f; sid=3; g="h; i"; '];
     const lines = cookies.map((value) => `Cookie: ${value}\r\n`).join('');
-    const { body } = await exchange(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${lines}\r\n`);
+    const { body } = await rawRequest(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${lines}\r\n`);
     const { rawHeaders } = JSON.parse(body) as Echoed;
     assert.deepEqual(values(rawHeaders, 'cookie'), [
       'a={"b": "c=d"}; x=1,y="z="; sid=1; e',

@@ -3,15 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.ts';
 import { Router } from '../../src/proxy/router.ts';
+import { rawRequest } from '../support/clients/raw-http.ts';
 import type { Echoed } from '../support/instances/proxy.ts';
-import {
-  echo,
-  exchange,
-  original,
-  route,
-  startProxy,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { echo, original, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
 
 /** Returns a path of exactly `length` characters, which repeats `piece` before its `end`. */
 function pathOf(length: number, piece: string, end = ''): string {
@@ -52,12 +46,12 @@ test('long paths of honest clients reach the upstream unchanged', async (t) => {
   const { port } = await startProxy(t, { servers: [origin] });
 
   for (const [name, path] of Object.entries(ACCEPTED)) {
-    const { status, body } = await exchange(t, port, get(path));
+    const { status, body } = await rawRequest(t, port, get(path));
     assert.equal(status, 200, name);
     assert.equal((JSON.parse(body) as Echoed).url, path, name);
   }
 
-  const withOrdinaryDots = await exchange(t, port, get(pathOf(8_192, 'a', '/./b/../c')));
+  const withOrdinaryDots = await rawRequest(t, port, get(pathOf(8_192, 'a', '/./b/../c')));
   assert.equal(withOrdinaryDots.status, 200);
 });
 
@@ -66,7 +60,7 @@ test('a path whose readings are too expensive gets a 400 that says why', async (
   const router = new Router([route()]);
 
   for (const [name, path] of Object.entries(REFUSED)) {
-    const { status, body } = await exchange(t, port, get(path));
+    const { status, body } = await rawRequest(t, port, get(path));
     assert.deepEqual([status, JSON.parse(body).code], [400, 'path_too_complex'], name);
 
     const { response } = await decideForProxy(router, original({ uri: path }));

@@ -7,13 +7,8 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { CidrSet } from '../../src/base/network/ip-address.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UntrustedProxies } from '../../src/request/untrusted-proxies.ts';
-import {
-  echo,
-  exchange,
-  RawClient,
-  startProxy,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
+import { echo, startProxy, startUpstream } from '../support/instances/proxy.ts';
 
 const CLOSE = 'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n';
 
@@ -48,7 +43,7 @@ describe('an untrusted address that forwards requests of many clients', () => {
     const options = { servers: [upstream.origin], logger };
     const { gateway, port, snapshot } = await startProxy(t, options);
     for (let i = 0; i < 20; i++) {
-      await exchange(
+      await rawRequest(
         t,
         port,
         `GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: 192.0.2.${i}\r\nConnection: close\r\n\r\n`,

@@ -6,8 +6,8 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { rawRequest } from '../../support/clients/raw-http.ts';
 import { startApp } from '../../support/instances/app.ts';
-import { exchange } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
@@ -72,8 +72,8 @@ test('uvicorn reads the body of an upgrade as a body, not as requests', async (t
   const unfinished = 'GET /chosen-by-attacker HTTP/1.1\r\nX-Rest: ';
 
   for (let attempt = 0; attempt < 20; attempt++) {
-    const attack = await exchange(t, app.port, upgradeWith(login + unfinished));
-    const visit = await exchange(t, app.port, 'GET /account HTTP/1.1\r\nHost: h\r\n\r\n');
+    const attack = await rawRequest(t, app.port, upgradeWith(login + unfinished));
+    const visit = await rawRequest(t, app.port, 'GET /account HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(visit.body, '/account, 0 bytes, 0 logins');
     assert.equal(attack.body, `/page, ${BODY_BYTES} bytes, 0 logins`);
   }

@@ -7,11 +7,11 @@ import { decideForProxy } from '../../../src/extensions/forward-auth/forward-aut
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Router } from '../../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
+import { rawRequest } from '../../support/clients/raw-http.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
 import {
   DENIED,
   echo,
-  exchange,
   limitSet,
   original,
   route,
@@ -163,7 +163,7 @@ describe('deciding for another proxy', () => {
 test('HTTP/1.0 without Host is valid for the gateway, explain and forward auth', async (t) => {
   const { origin } = await startUpstream(t, echo);
   const { port, gateway } = await startProxy(t, { servers: [origin] });
-  assert.equal((await exchange(t, port, 'GET /a HTTP/1.0\r\n\r\n')).status, 200);
+  assert.equal((await rawRequest(t, port, 'GET /a HTTP/1.0\r\n\r\n')).status, 200);
   assert.equal((await decideForProxy(gateway.router, original({ host: '' }))).response, undefined);
   const request = { method: 'GET', url: 'http:///a', headers: {}, clientIp: undefined };
   const { host, path, route: name } = explainRequest(gateway.router, request);

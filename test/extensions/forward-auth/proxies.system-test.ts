@@ -8,10 +8,10 @@ import { after, before, describe, it } from 'node:test';
 import { createServer } from '../../../src/base/network/http.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
+import { rawRequest } from '../../support/clients/raw-http.ts';
 import { readPage } from '../../support/docs/markdown.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
-import { exchange } from '../../support/instances/proxy.ts';
 import { end, spawnOwned } from '../../support/machine/child.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
@@ -196,7 +196,7 @@ describe('forward auth with the documented configuration', () => {
    */
   const assertNoEvasion = async (t: TestContext, port: number): Promise<void> => {
     const sendLines = (lines: readonly string[], key: string) =>
-      exchange(t, port, `${lines.join('\r\n')}\r\nX-Api-Key: ${key}\r\n\r\n`);
+      rawRequest(t, port, `${lines.join('\r\n')}\r\nX-Api-Key: ${key}\r\n\r\n`);
 
     const successful: string[] = [];
     for (const lines of EVASIONS) {

@@ -4,6 +4,7 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { seededRandom } from '../../../src/base/random.ts';
 import { connectionExpiry } from '../../../src/http/connections/connection-age.ts';
+import { RawClient } from '../../support/clients/raw-http.ts';
 import {
   END_STREAM,
   FRAMES,
@@ -14,7 +15,6 @@ import {
 } from '../../support/clients/raw-http2.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
-  RawClient,
   startProxy,
   startRawUpstream,
   startUpstream,

@@ -8,17 +8,10 @@ import { canonicalIp } from '../../../src/base/network/ip-address.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { parseProxyHeader } from '../../../src/http/connections/proxy-protocol.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
+import { isWhole, parseResponse, RawClient, values } from '../../support/clients/raw-http.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import {
-  echo,
-  isWhole,
-  parseResponse,
-  RawClient,
-  startProxy,
-  startUpstream,
-  values,
-} from '../../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';

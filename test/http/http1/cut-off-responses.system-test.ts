@@ -12,9 +12,10 @@ import type { ListenerTls } from '../../../src/config/config.ts';
 import { hostsOf, validityOf } from '../../../src/config/pem-files.ts';
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../../src/config/schema/tls.ts';
+import { RawClient } from '../../support/clients/raw-http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
-import { RawClient, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
 
 const START_OF_RESPONSE = 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n';
 const MORE_THAN_SLUICE_BUFFERS = 'a'.repeat(70_000);

@@ -1,14 +1,8 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { Echoed } from '../../support/instances/proxy.ts';
-import {
-  echo,
-  exchange,
-  parseResponse,
-  RawClient,
-  startProxy,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -73,7 +67,7 @@ describe('a client connection', { concurrency: true }, () => {
         const client = clients[i];
         client?.send(text.slice(from, to));
         // The gateway reads it before the next client sends.
-        assert.equal((await exchange(t, port, GET)).status, 200);
+        assert.equal((await rawRequest(t, port, GET)).status, 200);
       }
     }
     for (const [i, { name }] of requests.entries()) {
@@ -101,7 +95,7 @@ describe('a client connection', { concurrency: true }, () => {
       for (const part of [`${start}GET /slow HTTP/1.1\r\n`, 'Host: h\r\n']) {
         for (const client of clients) client.send(part);
         // The memory of all connections is checked whenever an eighth of the limit has arrived.
-        for (let i = 0; i < 5; i++) assert.equal((await exchange(t, port, upload)).status, 200);
+        for (let i = 0; i < 5; i++) assert.equal((await rawRequest(t, port, upload)).status, 200);
       }
       for (const client of clients) client.send('Connection: close\r\n\r\n');
       for (const client of clients) assert.equal(parseResponse(await client.closed()).status, 200);
@@ -182,7 +176,7 @@ describe('a client connection', { concurrency: true }, () => {
     await raw.until((text) => text.includes('404'));
     raw.send(`world${GET}`);
     await raw.until((text) => text.split('HTTP/1.1 404').length === 3);
-    const old = await exchange(t, port, 'GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n');
+    const old = await rawRequest(t, port, 'GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n');
     assert.match(old.head, /Connection: keep-alive/);
   });
 

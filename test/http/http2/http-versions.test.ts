@@ -8,19 +8,14 @@ import { describe, test } from 'node:test';
 import type { RequestEvent } from '../../../src/base/vocabulary/telemetry.ts';
 import { readKeyPart } from '../../../src/config/key-sources.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
+import { rawRequest } from '../../support/clients/raw-http.ts';
 import { FRAMES, headers, RawHttp2Client } from '../../support/clients/raw-http2.ts';
 import type { CredentialKind } from '../../support/inputs/credential-spellings.ts';
 import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
 import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import {
-  echo,
-  exchange,
-  limitSet,
-  startProxy,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { echo, limitSet, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Outcome {
@@ -51,7 +46,7 @@ class BothVersions {
   async http1(target: string, fields: readonly string[], host = 'h'): Promise<Outcome> {
     let text = `GET ${target} HTTP/1.1\r\nHost: ${host}\r\n`;
     for (let i = 0; i < fields.length; i += 2) text += `${fields[i]}: ${fields[i + 1]}\r\n`;
-    const { status, body } = await exchange(this.#t, this.#gateway.port, `${text}\r\n`);
+    const { status, body } = await rawRequest(this.#t, this.#gateway.port, `${text}\r\n`);
     return this.#outcome(status, body);
   }
 

@@ -5,6 +5,7 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import type { ConnectionCloseReason } from '../../../src/base/vocabulary/telemetry.ts';
+import { rawRequest } from '../../support/clients/raw-http.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -22,7 +23,6 @@ import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy
 import {
   DENIED,
   echo,
-  exchange,
   limitSet,
   route,
   startProxy,
@@ -132,7 +132,7 @@ describe('a client that floods its HTTP/2 connection is disconnected', () => {
         assert.equal(await client.goawayError(), ENHANCE_YOUR_CALM);
         assert.deepEqual(closed, ['flood']);
         assert.equal(
-          (await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status,
+          (await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status,
           404,
           'others are served',
         );
@@ -197,7 +197,7 @@ test('a client that sends thousands of requests at once does not delay others', 
       .join(''),
   );
   await client.status(1);
-  assert.equal((await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 404);
+  assert.equal((await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 404);
   assert.ok(events.length < 2_500, `waited for ${events.length} requests`);
   await eventually('the other responses', () => events.length === 5_001);
 });

@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { destroySession, openSession, resetStream } from '../../support/clients/node-http2.ts';
+import { isWhole, parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -20,10 +21,6 @@ import {
 } from '../../support/clients/raw-http2.ts';
 import {
   echo,
-  exchange,
-  isWhole,
-  parseResponse,
-  RawClient,
   startProxy,
   startRawUpstream,
   startUpstream,
@@ -76,7 +73,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     });
     const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
     const responses = await Promise.all(
-      Array.from({ length: 40 }, (_, i) => exchange(t, port, get(`/${i}`))),
+      Array.from({ length: 40 }, (_, i) => rawRequest(t, port, get(`/${i}`))),
     );
     for (const [i, response] of responses.entries()) {
       assert.deepEqual([response.status, response.body], [200, `/${i}`]);
@@ -122,7 +119,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       () => `as much on each stream as its window allows; got ${streams.map(received)}`,
       () => streams.every((id) => received(id) === 65_535),
     );
-    assert.equal((await exchange(t, port, get('/'))).body.length, 100);
+    assert.equal((await rawRequest(t, port, get('/'))).body.length, 100);
     const other = await RawHttp2Client.connect(t, port);
     other.send(getHttp2(1));
     assert.equal((await other.frame(FRAMES.data, 1)).payload.length, 100);
@@ -293,7 +290,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       }
     });
     const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx',
@@ -310,8 +307,8 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       else stream.respond({}, { endStream: true });
     });
     const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
-    assert.equal((await exchange(t, port, get('/'))).status, 502);
-    assert.equal((await exchange(t, port, get('/'))).status, 200);
+    assert.equal((await rawRequest(t, port, get('/'))).status, 502);
+    assert.equal((await rawRequest(t, port, get('/'))).status, 200);
   });
 
   test('sends the streamed part of a body again', async (t) => {
@@ -337,18 +334,18 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       setTimeout(() => stream.end('ok'), 50);
     });
     const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
-    const first = exchange(t, port, get('/'));
+    const first = rawRequest(t, port, get('/'));
     await eventually('the connection', () => upstream.sessions.size === 1);
     // After `close()`, Node.js would reset a late stream inside its parser, and could crash.
     for (const session of upstream.sessions) session.goaway();
-    const second = exchange(t, port, get('/'));
+    const second = rawRequest(t, port, get('/'));
     assert.deepEqual([(await first).body, (await second).body], ['ok', 'ok']);
   });
 
   test('explains why a request failed', async (t) => {
     const upstream = await startServer(t, (stream) => resetStream(stream, NGHTTP2_INTERNAL_ERROR));
     const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
-    assert.equal((await exchange(t, port, get('/'))).status, 502);
+    assert.equal((await rawRequest(t, port, get('/'))).status, 502);
     assert.match(
       (await event(0)).upstreamError?.cause ?? '',
       /stream reset by the server \(INTERNAL\)/,
@@ -364,7 +361,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       socket.once('data', () => socket.write(response, 'latin1'));
     });
     const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
-    assert.equal((await exchange(t, port, get('/'))).status, 502);
+    assert.equal((await rawRequest(t, port, get('/'))).status, 502);
     assert.match(
       (await event(0)).upstreamError?.cause ?? '',
       /invalid HTTP\/2 on the stream \(PROTOCOL\)/,
@@ -374,7 +371,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
   test('reports a server that only speaks HTTP/1.1', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
-    assert.equal((await exchange(t, port, get('/'))).status, 502);
+    assert.equal((await rawRequest(t, port, get('/'))).status, 502);
     const { upstreamError } = await event(0);
     assert.match(upstreamError?.cause ?? '', /the server does not support HTTP\/2/);
     assert.match(upstreamError?.hint ?? '', /remove upstreams\.main\.http2/);
@@ -394,11 +391,11 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       clock,
     };
     const { port } = await startProxy(t, options);
-    await exchange(t, port, get('/first'));
-    const report = exchange(t, port, get('/report'));
+    await rawRequest(t, port, get('/first'));
+    const report = rawRequest(t, port, get('/report'));
     await eventually('the request', () => finish !== undefined);
     skip(10_000);
-    assert.equal((await exchange(t, port, get('/other'))).status, 200);
+    assert.equal((await rawRequest(t, port, get('/other'))).status, 200);
     assert.equal(upstream.sessions.size, 2);
     finish?.();
     assert.equal((await report).status, 200);
@@ -420,7 +417,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       () => 'aborted',
     );
     await eventually('the request', () => gateway.inFlight === 1);
-    const other = exchange(t, port, get('/other'));
+    const other = rawRequest(t, port, get('/other'));
     abort.abort();
     assert.equal(await aborted, 'aborted');
     assert.equal((await other).status, 200);

@@ -7,7 +7,8 @@ import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { openPool, send } from '../../support/clients/http2-pool.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
-import { exchange, limitSet, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { rawRequest } from '../../support/clients/raw-http.ts';
+import { limitSet, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -63,16 +64,16 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
   test('applies to the byte, and leaves the connection intact', async (t) => {
     const server = await startServer(t, LIMIT);
     const { port, event } = await startProxy(t, { servers: [server.origin], upstream });
-    await exchange(t, port, padded(0));
+    await rawRequest(t, port, padded(0));
     const room = LIMIT - Number(server.sizes[0]);
 
-    assert.equal((await exchange(t, port, padded(room))).status, 200);
+    assert.equal((await rawRequest(t, port, padded(room))).status, 200);
     assert.equal(server.sizes[1], LIMIT);
     for (let i = 0; i < 2; i++)
-      assert.equal((await exchange(t, port, padded(room + 1, 'bob'))).status, 431);
+      assert.equal((await rawRequest(t, port, padded(room + 1, 'bob'))).status, 431);
 
     // If the refused headers had entered the table of HPACK, this one would refer to them.
-    assert.equal((await exchange(t, port, padded(0, 'bob'))).body, 'bob');
+    assert.equal((await rawRequest(t, port, padded(0, 'bob'))).body, 'bob');
     assert.equal(server.sockets.size, 1);
     const { upstreamError } = await event(2);
     assert.equal(
@@ -97,9 +98,9 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
           upstreamEjected: () => void reports.push('ejection'),
         },
       });
-      for (let i = 0; i < 20; i++) assert.equal((await exchange(t, port, request)).status, 431);
+      for (let i = 0; i < 20; i++) assert.equal((await rawRequest(t, port, request)).status, 431);
       assert.deepEqual(reports, []);
-      assert.equal((await exchange(t, port, GET)).status, 200);
+      assert.equal((await rawRequest(t, port, GET)).status, 200);
     });
   }
 
@@ -111,7 +112,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     ] as const) {
       const server = await startServer(t, limit);
       const { port } = await startProxy(t, { servers: [server.origin], upstream });
-      assert.equal((await exchange(t, port, request)).status, 200);
+      assert.equal((await rawRequest(t, port, request)).status, 200);
       await eventually('the large fields', () => server.sizes.some((size) => size > LIMIT / 2));
     }
   });
@@ -133,7 +134,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     });
     const { port } = await startProxy(t, { servers: [origin], upstream, limits });
 
-    const responses = Array.from({ length: 4 }, () => exchange(t, port, padded(LIMIT / 2)));
+    const responses = Array.from({ length: 4 }, () => rawRequest(t, port, padded(LIMIT / 2)));
     await eventually(
       'all requests wait for the settings',
       () => arrived === 4 && accepted.length > 0,
@@ -178,7 +179,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const { port } = await startProxy(t, { servers, upstream });
 
     while (!hasClosed) {
-      assert.equal((await exchange(t, port, padded(LIMIT / 2))).status, 200);
+      assert.equal((await rawRequest(t, port, padded(LIMIT / 2))).status, 200);
     }
   });
 
@@ -188,8 +189,8 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const settle = (wasSent?: boolean): void => void wereSent.push(wasSent);
     const limits = limitSet(() => ({ ...UNLIMITED, charges: { meter: undefined, settle } }));
     const { port, event } = await startProxy(t, { servers: [server.origin], upstream, limits });
-    await exchange(t, port, padded(LIMIT));
-    await exchange(t, port, withTrailers(LIMIT + 1));
+    await rawRequest(t, port, padded(LIMIT));
+    await rawRequest(t, port, withTrailers(LIMIT + 1));
     await event(1);
     assert.deepEqual(wereSent, [false, true]);
   });
@@ -200,11 +201,11 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const origins = servers.map(({ origin }) => origin);
     const { port } = await startProxy(t, { servers: origins, upstream, clock });
     // Servers are used in round-robin order, so the first one gets both large headers.
-    await exchange(t, port, padded(LIMIT));
-    await exchange(t, port, GET);
+    await rawRequest(t, port, padded(LIMIT));
+    await rawRequest(t, port, GET);
     skip(31_000);
-    await exchange(t, port, padded(LIMIT));
-    for (let i = 0; i < 4; i++) await exchange(t, port, GET);
+    await rawRequest(t, port, padded(LIMIT));
+    for (let i = 0; i < 4; i++) await rawRequest(t, port, GET);
     assert.deepEqual(servers.map(({ sizes }) => sizes.length).sort(), [2, 3]);
   });
 

@@ -4,6 +4,7 @@ import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } fro
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { openSession } from '../../support/clients/node-http2.ts';
+import { values } from '../../support/clients/raw-http.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
   DENIED,
@@ -11,7 +12,6 @@ import {
   limitSet,
   startProxy,
   startUpstream,
-  values,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

@@ -5,6 +5,7 @@ import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
+import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import {
   FRAMES,
   frame,
@@ -13,12 +14,7 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import {
-  exchange,
-  RawClient,
-  startProxy,
-  startRawUpstream,
-} from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
@@ -76,7 +72,7 @@ test('aborted requests do not affect others on the same upstream connection', as
     upstream: http2,
     trustedProxies: ['127.0.0.1'],
   });
-  const first = exchange(t, port, GET.replace('/', '/slow'));
+  const first = rawRequest(t, port, GET.replace('/', '/slow'));
   await eventually('the request', () => slow.length === 1);
   await abortRequests(t, port, 3_000);
   await eventually('the aborted requests', () => events.length >= 3_000);
@@ -93,7 +89,7 @@ test('requests use another connection if the upstream does not read those before
     clock: FAST,
   });
   await abortRequests(t, port, 1_000, `/${'x'.repeat(10_000)}`);
-  assert.equal((await exchange(t, port, GET)).status, 200);
+  assert.equal((await rawRequest(t, port, GET)).status, 200);
   const [first] = upstream.sockets;
   const ping = async (): Promise<void> => void first?.write(PING, 'latin1');
   await repeatUntil('the end of the first connection', () => first?.destroyed === true, ping);
@@ -172,7 +168,7 @@ describe('an HTTP/2 upstream that floods its connection is disconnected', {
       await eventually('the connection', () => upstream.sockets.size === 1);
       await eventually('its end', () => upstream.sockets.size === 0);
       await client.until((text) => /^HTTP\/1.1 (200|502)/.test(text));
-      assert.equal((await exchange(t, port, GET)).status, 200, 'others are served');
+      assert.equal((await rawRequest(t, port, GET)).status, 200, 'others are served');
     });
   }
 });

@@ -17,7 +17,8 @@ registerHooks({
     return { ...loaded, source: changed };
   },
 });
-const { exchange, startProxy } = await import('../../support/instances/proxy.ts');
+const { rawRequest } = await import('../../support/clients/raw-http.ts');
+const { startProxy } = await import('../../support/instances/proxy.ts');
 
 test('a connection to an upstream is replaced before its stream numbers run out', async (t) => {
   const streams: (number | undefined)[] = [];
@@ -34,7 +35,8 @@ test('a connection to an upstream is replaced before its stream numbers run out'
   assert.ok(isChanged);
   for (let i = 0; i < 5; i++) {
     assert.equal(
-      (await exchange(t, port, 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx')).status,
+      (await rawRequest(t, port, 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1\r\n\r\nx'))
+        .status,
       200,
     );
   }

@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
+import { rawRequest, values } from '../../support/clients/raw-http.ts';
 import {
   DENIED,
-  exchange,
   limitSet,
   respondWith,
   startProxy,
   startRawUpstream,
-  values,
 } from '../../support/instances/proxy.ts';
 
 const get = (...fields: readonly string[]): string =>
@@ -26,7 +25,7 @@ function corsOf(fields: readonly string[]): Record<string, string> {
 describe('CORS fields of responses that Sluice generates', { concurrency: true }, () => {
   test('let the page that sent the request read a 429 and its fields', async (t) => {
     const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
-    const { status, fields } = await exchange(t, port, get(ORIGIN, 'Sec-Fetch-Site: cross-site'));
+    const { status, fields } = await rawRequest(t, port, get(ORIGIN, 'Sec-Fetch-Site: cross-site'));
     assert.equal(status, 429);
     assert.deepEqual(corsOf(fields), {
       vary: 'Origin',
@@ -38,7 +37,7 @@ describe('CORS fields of responses that Sluice generates', { concurrency: true }
   test('with credentials, allow only pages of the same site', async (t) => {
     const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
     const allowed = async (...fields: string[]): Promise<string | undefined> =>
-      corsOf((await exchange(t, port, get(ORIGIN, ...fields))).fields)[
+      corsOf((await rawRequest(t, port, get(ORIGIN, ...fields))).fields)[
         'access-control-allow-credentials'
       ];
     assert.equal(await allowed('Sec-Fetch-Site: same-site'), 'true');
@@ -48,14 +47,14 @@ describe('CORS fields of responses that Sluice generates', { concurrency: true }
 
   test('are part of error responses', async (t) => {
     const { port } = await startProxy(t, { servers: ['http://127.0.0.1:9'] });
-    const { status, fields } = await exchange(t, port, get(ORIGIN));
+    const { status, fields } = await rawRequest(t, port, get(ORIGIN));
     assert.equal(status, 502);
     assert.equal(corsOf(fields)['access-control-allow-origin'], 'https://app.example.com');
   });
 
   test('are absent without Origin', async (t) => {
     const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
-    assert.deepEqual(corsOf((await exchange(t, port, get())).fields), {});
+    assert.deepEqual(corsOf((await rawRequest(t, port, get())).fields), {});
   });
 });
 
@@ -73,7 +72,7 @@ describe('responses of the application', { concurrency: true }, () => {
       respondWith(`HTTP/1.1 200 OK\r\n${field}Content-Length: 0\r\n\r\n`),
     );
     const { port } = await startProxy(t, { servers: [upstream.origin], limits });
-    return corsOf((await exchange(t, port, get(ORIGIN))).fields);
+    return corsOf((await rawRequest(t, port, get(ORIGIN))).fields);
   };
 
   test('expose the RateLimit fields to pages that may read the response', async (t) => {
@@ -102,7 +101,7 @@ describe('a denied request', { concurrency: true }, () => {
   test('gets a page if the client prefers HTML, as browsers do', async (t) => {
     const { port } = await startProxy(t, { limits });
     const isPage = async (...accept: string[]): Promise<boolean> => {
-      const response = await exchange(t, port, get(...accept.map((value) => `Accept: ${value}`)));
+      const response = await rawRequest(t, port, get(...accept.map((value) => `Accept: ${value}`)));
       assert.deepEqual(values(response.fields, 'vary'), ['Accept']);
       const [type] = values(response.fields, 'content-type');
       const page = type === 'text/html; charset=utf-8';
@@ -131,7 +130,7 @@ describe('a denied request', { concurrency: true }, () => {
     const { port } = await startProxy(t, {
       limits: limitSet(() => ({ ...DENIED, headers, response: own })),
     });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       get('Accept: text/html', ORIGIN, 'Sec-Fetch-Site: same-site'),

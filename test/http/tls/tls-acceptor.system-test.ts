@@ -17,19 +17,17 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
+import { isWhole, RawClient, values } from '../../support/clients/raw-http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { tlsWith } from '../../support/inputs/listener-tls.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
   echo,
-  isWhole,
   limitSet,
-  RawClient,
   startProxy,
   startRawUpstream,
   startUpstream,
-  values,
 } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { requireServer } from '../../support/servers/servers.ts';

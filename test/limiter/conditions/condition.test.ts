@@ -11,15 +11,10 @@ import { Claims } from '../../../src/request/claims.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { normalizeDescribed } from '../../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../../src/request/trusted-proxies.ts';
+import { rawRequest, values } from '../../support/clients/raw-http.ts';
 import { API_KEY, bench, facts, limit } from '../../support/instances/limiter.ts';
 import type { Echoed } from '../../support/instances/proxy.ts';
-import {
-  echo,
-  exchange,
-  startProxy,
-  startUpstream,
-  values,
-} from '../../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 
 type Patterns = Readonly<Record<string, readonly string[]>>;
 type Maps = Patterns | readonly Patterns[];
@@ -268,7 +263,7 @@ describe('the gateway', () => {
     const { port } = await startProxy(t, { servers: [origin], limits: bench([config]).set });
     return (target: string, body: string, fields = 'Content-Type: application/json') => {
       const head = `POST ${target} HTTP/1.1\r\nHost: a\r\n${fields}\r\n`;
-      return exchange(t, port, `${head}Content-Length: ${body.length}\r\n\r\n${body}`);
+      return rawRequest(t, port, `${head}Content-Length: ${body.length}\r\n\r\n${body}`);
     };
   }
   const TEXT = 'Content-Type: text/plain';

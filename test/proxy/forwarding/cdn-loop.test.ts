@@ -1,14 +1,9 @@
 /** Requests that return to Sluice, and the CDN-Loop field that reveals them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { rawRequest, values } from '../../support/clients/raw-http.ts';
 import type { Echoed } from '../../support/instances/proxy.ts';
-import {
-  echo,
-  exchange,
-  startProxy,
-  startUpstream,
-  values,
-} from '../../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 
 function requestWith(...fields: string[]): string {
   return ['GET / HTTP/1.1', 'Host: h', ...fields, '', ''].join('\r\n');
@@ -19,7 +14,7 @@ test('a loop ends with a 508 after ten passes, whatever the client sends', async
   gateway.apply(snapshot({ servers: [`http://127.0.0.1:${port}`] }));
 
   for (const field of ['Accept: */*', 'Connection: cdn-loop', 'CDN-Loop: other; open="']) {
-    const { status, body } = await exchange(t, port, requestWith(field));
+    const { status, body } = await rawRequest(t, port, requestWith(field));
 
     assert.equal(status, 508, field);
     assert.equal(JSON.parse(body).code, 'loop_detected');
@@ -35,10 +30,10 @@ test('nine passes and any entries of other proxies are forwarded, in one field',
   const entries = Array(9).fill('cloudflare; loops=1,sluice , sluice.example, my-sluice');
   const fields = entries.map((entry) => `cdn-loop: ${entry}`);
 
-  const { status, body } = await exchange(t, port, requestWith(...fields));
+  const { status, body } = await rawRequest(t, port, requestWith(...fields));
 
   assert.equal(status, 200);
   const { rawHeaders }: Echoed = JSON.parse(body);
   assert.deepEqual(values(rawHeaders, 'cdn-loop'), [[...entries, 'sluice'].join(', ')]);
-  assert.equal((await exchange(t, port, requestWith(...fields, 'CDN-Loop: sluice'))).status, 508);
+  assert.equal((await rawRequest(t, port, requestWith(...fields, 'CDN-Loop: sluice'))).status, 508);
 });

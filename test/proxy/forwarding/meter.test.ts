@@ -6,16 +6,14 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
+import { RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import {
   echo,
-  exchange,
   limitSet,
-  RawClient,
   respondWith,
   startProxy,
   startRawUpstream,
   startUpstream,
-  values,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -62,7 +60,7 @@ test('a meter follows the response and changes it', async (t) => {
     servers: [origin],
     limits: limitSet(() => decision),
   });
-  const { body } = await exchange(t, port, GET);
+  const { body } = await rawRequest(t, port, GET);
   assert.equal(body, 'ONETWO!');
   assert.equal((await event(0)).bytesOut, 7);
   assert.deepEqual(events, ['begin 200', 'end', 'settle false']);
@@ -117,7 +115,7 @@ test('a server that rejects a changed body gets the next one', async (t) => {
   };
   const { port } = await startProxy(t, { servers: [origin], limits });
   const json = 'Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{"original":1}';
-  const { status, body } = await exchange(t, port, `POST / HTTP/1.1\r\nHost: h\r\n${json}`);
+  const { status, body } = await rawRequest(t, port, `POST / HTTP/1.1\r\nHost: h\r\n${json}`);
   assert.deepEqual([status, body], [200, 'OK!']);
   assert.deepEqual(bodies, ['{"a":1}', '{"a":1,"b":2}', '{"original":1}']);
   assert.deepEqual(events, ['begin 200', 'end', 'settle false']);
@@ -141,7 +139,7 @@ test('a changed body has no digests or compression, unlike the next request', as
     '{"original":"longer than the changed one"}'.slice(0, 41),
   ].join('\r\n');
   for (let i = 0; i < 2; i++) {
-    const { body } = await exchange(t, port, request);
+    const { body } = await rawRequest(t, port, request);
     const { BODY, RAWHEADERS } = JSON.parse(body.slice(0, -1));
     assert.equal(BODY, '{"CHANGED":TRUE}');
     assert.deepEqual(values(RAWHEADERS, 'content-length'), ['16']);
@@ -162,7 +160,7 @@ test('a body that a server rejects is sent again over HTTP/2, too', async (t) =>
   const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { port } = await startProxy(t, { servers: [origin], upstream: { http2: true }, limits });
   for (let i = 0; i < 2; i++) {
-    const { status, body } = await exchange(
+    const { status, body } = await rawRequest(
       t,
       port,
       'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 8\r\n\r\noriginal',

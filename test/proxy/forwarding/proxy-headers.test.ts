@@ -1,21 +1,18 @@
 /** Edge cases of RFC 9110 and RFC 9112 that naive proxies get wrong, each on real sockets. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import type { Echoed } from '../../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
-  exchange,
   limitSet,
   noLimits,
-  parseResponse,
-  RawClient,
   respondWith,
   route,
   startProxy,
   startRawUpstream,
   startUpstream,
-  values,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -23,7 +20,7 @@ describe('edge cases of HTTP', () => {
   test('hop-by-hop fields and fields named in Connection are not forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'GET / HTTP/1.1\r\nHost: h\r\nTE: gzip, trailers;q=0.5\r\n' +
@@ -50,7 +47,7 @@ describe('edge cases of HTTP', () => {
   test('TE: trailers is forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'GET / HTTP/1.1\r\nHost: h\r\nTE: gzip, trailers\r\nConnection: TE\r\n\r\n',
@@ -68,7 +65,7 @@ describe('edge cases of HTTP', () => {
       ),
     );
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const { fields, body } = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
+    const { fields, body } = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(body, 'ok');
     for (const name of ['x-hop', 'proxy-authenticate', 'upgrade', 'te'])
       assert.deepEqual(values(fields, name), [], name);
@@ -87,12 +84,12 @@ describe('edge cases of HTTP', () => {
       'Host: a, b\r\n',
       'Host:\r\n',
     ]) {
-      const response = await exchange(t, port, `GET / HTTP/1.1\r\n${hostFields}\r\n`);
+      const response = await rawRequest(t, port, `GET / HTTP/1.1\r\n${hostFields}\r\n`);
       assert.equal(response.status, 400, hostFields);
       assert.equal((JSON.parse(response.body) as { code: string }).code, 'bad_host');
       assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
     }
-    const old = await exchange(t, port, 'GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n');
+    const old = await rawRequest(t, port, 'GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n');
     assert.equal(old.status, 200);
   });
 
@@ -100,7 +97,7 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, echo);
     const routes = [route({ name: 'right', match: { host: 'right' } })];
     const { port } = await startProxy(t, { servers: [upstream.origin], routes });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'GET http://right:1/p?q HTTP/1.1\r\nHost: wrong\r\n\r\n',
@@ -203,14 +200,14 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
     const request = 'POST / HTTP/1.1\r\nHost: h\r\nExpect: \r\nContent-Length: 2\r\n\r\nhi';
-    const response = await exchange(t, port, request);
+    const response = await rawRequest(t, port, request);
     assert.equal(response.status, 200);
     assert.deepEqual(values((JSON.parse(response.body) as Echoed).rawHeaders, 'expect'), []);
   });
 
   test('another expectation is rejected with 417', async (t) => {
     const { port } = await startProxy(t, {});
-    const response = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\nExpect: tea\r\n\r\n');
+    const response = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\nExpect: tea\r\n\r\n');
     assert.equal(response.status, 417);
   });
 
@@ -228,7 +225,7 @@ describe('edge cases of HTTP', () => {
     test(`a response with ${name} becomes a 502`, async (t) => {
       const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 200 OK\r\n${head}\r\nok`));
       const { port } = await startProxy(t, { servers: [upstream.origin] });
-      const response = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
+      const response = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
       assert.equal(response.status, 502);
       assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
     });
@@ -246,22 +243,22 @@ describe('edge cases of HTTP', () => {
       respondWith((head) => answers[head.split(' ')[1] ?? ''] ?? ''),
     );
     const { port, events } = await startProxy(t, { servers: [upstream.origin] });
-    const head = await exchange(t, port, 'HEAD /head HTTP/1.1\r\nHost: h\r\n\r\n');
+    const head = await rawRequest(t, port, 'HEAD /head HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.deepEqual(
       [head.status, values(head.fields, 'content-length'), values(head.fields, 'etag'), head.body],
       [200, ['100'], ['x'], ''],
     );
-    const bare = await exchange(t, port, 'HEAD /bare HTTP/1.1\r\nHost: h\r\n\r\n');
+    const bare = await rawRequest(t, port, 'HEAD /bare HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.deepEqual(
       [bare.status, values(bare.fields, 'content-length'), bare.body],
       [200, [], ''],
     );
-    const none = await exchange(t, port, 'GET /204 HTTP/1.1\r\nHost: h\r\n\r\n');
+    const none = await rawRequest(t, port, 'GET /204 HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.deepEqual(
       [none.status, values(none.fields, 'content-length'), values(none.fields, 'x'), none.body],
       [204, [], ['1'], ''],
     );
-    const same = await exchange(t, port, 'GET /304 HTTP/1.1\r\nHost: h\r\n\r\n');
+    const same = await rawRequest(t, port, 'GET /304 HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.deepEqual(
       [same.status, values(same.fields, 'content-length'), values(same.fields, 'etag'), same.body],
       [304, ['50'], ['y'], ''],
@@ -290,7 +287,7 @@ describe('edge cases of HTTP', () => {
       text,
       /^HTTP\/1\.1 103 Early Hints\r\nLink: <\/a\.css>\r\n\r\nHTTP\/1\.1 200 OK\r\n/,
     );
-    const old = await exchange(t, port, 'GET / HTTP/1.0\r\n\r\n');
+    const old = await rawRequest(t, port, 'GET / HTTP/1.0\r\n\r\n');
     assert.equal(old.status, 200);
   });
 
@@ -313,7 +310,7 @@ describe('edge cases of HTTP', () => {
   test('request trailers are forwarded, without fields for the header', {}, async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n' +
@@ -330,7 +327,7 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, echo);
     const limits = { ...noLimits, credentials: { headers: ['x-api-key'], cookies: [] } };
     const { port } = await startProxy(t, { servers: [upstream.origin], limits });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n' +
@@ -346,7 +343,7 @@ describe('edge cases of HTTP', () => {
       servers: [upstream.origin],
       routes: [route({ requestHeaders })],
     });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n' +
@@ -365,7 +362,7 @@ describe('edge cases of HTTP', () => {
       routes: [route({ requestHeaders })],
     });
     const { rawHeaders } = JSON.parse(
-      (await exchange(t, port, 'GET / HTTP/1.0\r\n\r\n')).body,
+      (await rawRequest(t, port, 'GET / HTTP/1.0\r\n\r\n')).body,
     ) as Echoed;
     assert.deepEqual(values(rawHeaders, 'host'), [new URL(upstream.origin).host]);
   });
@@ -422,7 +419,7 @@ describe('edge cases of HTTP', () => {
         trustedProxies,
         server: { maxHeaderCount: 200 },
       });
-      const { rawHeaders } = JSON.parse((await exchange(t, port, request)).body) as Echoed;
+      const { rawHeaders } = JSON.parse((await rawRequest(t, port, request)).body) as Echoed;
       const got = rawHeaders.filter(
         (_, i) => i % 2 === 0 && ['1', '2'].includes(rawHeaders[i + 1] ?? ''),
       );
@@ -437,7 +434,7 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, echo);
     const servers = [upstream.origin];
     const portsAt = async ({ port }: { port: number }, host: string, more = '') => {
-      const { body } = await exchange(t, port, `GET / HTTP/1.1\r\nHost: ${host}\r\n${more}\r\n`);
+      const { body } = await rawRequest(t, port, `GET / HTTP/1.1\r\nHost: ${host}\r\n${more}\r\n`);
       return values((JSON.parse(body) as Echoed).rawHeaders, 'x-forwarded-port');
     };
     const claim = 'X-Forwarded-Port: 1\r\n';
@@ -462,7 +459,7 @@ describe('edge cases of HTTP', () => {
       'X-Forwarded-For: 2.2.2.2\r\nX-Forwarded-Proto: https\r\n' +
       'X-Forwarded-Host: outer\r\nForwarded: for=1.1.1.1\r\nX_Forwarded_For: 3.3.3.3\r\n\r\n';
     const untrusting = await startProxy(t, { servers: [upstream.origin] });
-    const replaced = (JSON.parse((await exchange(t, untrusting.port, request)).body) as Echoed)
+    const replaced = (JSON.parse((await rawRequest(t, untrusting.port, request)).body) as Echoed)
       .rawHeaders;
     assert.deepEqual(values(replaced, 'x-forwarded-for'), ['127.0.0.1']);
     assert.deepEqual(values(replaced, 'x-forwarded-proto'), ['http']);
@@ -473,7 +470,7 @@ describe('edge cases of HTTP', () => {
       servers: [upstream.origin],
       trustedProxies: ['127.0.0.0/8'],
     });
-    const extended = (JSON.parse((await exchange(t, trusting.port, request)).body) as Echoed)
+    const extended = (JSON.parse((await rawRequest(t, trusting.port, request)).body) as Echoed)
       .rawHeaders;
     assert.deepEqual(values(extended, 'x-forwarded-for'), ['1.1.1.1, 2.2.2.2, 127.0.0.1']);
     assert.deepEqual(values(extended, 'x-forwarded-proto'), ['https']);
@@ -494,7 +491,7 @@ describe('edge cases of HTTP', () => {
       })(socket),
     );
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const dated = await exchange(
+    const dated = await rawRequest(
       t,
       port,
       'GET /dated HTTP/1.0\r\nHost: h\r\nVia: 1.1 outer\r\n\r\n',
@@ -502,7 +499,7 @@ describe('edge cases of HTTP', () => {
     assert.deepEqual(JSON.parse(dated.body).match(/^Via: .*/gim), ['Via: 1.1 outer']);
     assert.deepEqual(values(dated.fields, 'via'), ['1.0 inner', '1.1 sluice']);
     assert.deepEqual(values(dated.fields, 'date'), ['Thu, 01 Jan 1970 00:00:00 GMT']);
-    const undated = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
+    const undated = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(values(undated.fields, 'date').length, 1);
   });
 
@@ -528,7 +525,7 @@ describe('edge cases of HTTP', () => {
     ] as const) {
       const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 ${head}\r\n\r\n`));
       const { port } = await startProxy(t, { servers: [upstream.origin] });
-      const { fields } = await exchange(
+      const { fields } = await rawRequest(
         t,
         port,
         'GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n',
@@ -542,7 +539,7 @@ describe('edge cases of HTTP', () => {
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\n\r\nall of it'));
     });
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const response = await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
+    const response = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(response.body, 'all of it');
   });
 
@@ -593,20 +590,20 @@ describe('edge cases of HTTP', () => {
   test('OPTIONS * matches routes for any path', {}, async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const response = await exchange(t, port, 'OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n');
+    const response = await rawRequest(t, port, 'OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal((JSON.parse(response.body) as Echoed).url, '*');
   });
 
   test('Max-Forwards is decremented, and at zero Sluice responds itself', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const passed = await exchange(
+    const passed = await rawRequest(
       t,
       port,
       'OPTIONS /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: 3\r\n\r\n',
     );
     assert.deepEqual(values((JSON.parse(passed.body) as Echoed).rawHeaders, 'max-forwards'), ['2']);
-    const stopped = await exchange(
+    const stopped = await rawRequest(
       t,
       port,
       'OPTIONS /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n',
@@ -618,7 +615,7 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
     const trace = (hops: number) =>
-      exchange(t, port, `TRACE /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: ${hops}\r\n\r\n`);
+      rawRequest(t, port, `TRACE /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: ${hops}\r\n\r\n`);
 
     assert.equal((await trace(0)).status, 501);
     assert.equal(upstream.sockets.size, 0);
@@ -630,7 +627,7 @@ describe('edge cases of HTTP', () => {
   test('GET is forwarded even if Max-Forwards is zero', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'GET /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: 0\r\n\r\n',
@@ -643,7 +640,7 @@ describe('edge cases of HTTP', () => {
   test('a path is forwarded in normalized form, its query unchanged', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const response = await exchange(
+    const response = await rawRequest(
       t,
       port,
       'GET /%61//b/../c%2fd?x=%61/../&y HTTP/1.1\r\nHost: h\r\n\r\n',
@@ -655,10 +652,10 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, echo);
     const routes = [route({ name: 'admin', match: { path: '/admin/*' } }), route({ name: 'rest' })];
     const { port, events } = await startProxy(t, { servers: [upstream.origin], routes });
-    const hidden = await exchange(t, port, 'GET /admin%2fusers HTTP/1.1\r\nHost: h\r\n\r\n');
+    const hidden = await rawRequest(t, port, 'GET /admin%2fusers HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(hidden.status, 400);
     assert.equal((JSON.parse(hidden.body) as { code: string }).code, 'ambiguous_path');
-    const same = await exchange(t, port, 'GET /admin/a%2fb HTTP/1.1\r\nHost: h\r\n\r\n');
+    const same = await rawRequest(t, port, 'GET /admin/a%2fb HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(same.status, 200);
     assert.equal(events[1]?.route, 'admin');
   });

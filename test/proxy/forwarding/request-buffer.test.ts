@@ -6,18 +6,15 @@ import { text } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { openSession } from '../../support/clients/node-http2.ts';
-import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
-  echo,
-  exchange,
   isWhole,
-  noLimits,
   parseResponse,
   RawClient,
-  startProxy,
-  startUpstream,
+  rawRequest,
   values,
-} from '../../support/instances/proxy.ts';
+} from '../../support/clients/raw-http.ts';
+import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { echo, noLimits, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const MAX_BYTES = 2_000_000;
@@ -52,7 +49,7 @@ for (const [name, limits] of Object.entries({
 })) {
   test(`a body ${name} gets a length, or a 413 for one byte too many`, async (t) => {
     const { port, event } = await start(t, { limits });
-    assert.equal((await exchange(t, port, unfinished(`${FITTING} `) + END)).status, 413);
+    assert.equal((await rawRequest(t, port, unfinished(`${FITTING} `) + END)).status, 413);
     assert.equal((await event(0)).error, 'body_too_large');
 
     for (const request of [
@@ -60,20 +57,20 @@ for (const [name, limits] of Object.entries({
       `${unfinished(FITTING)}0\r\nX-Checksum: 1\r\n\r\n`,
       unfinished(FITTING, 'Connection: Upgrade\r\nUpgrade: h2c\r\n') + END,
     ]) {
-      assertSentWithLength((await exchange(t, port, request)).body, FITTING);
+      assertSentWithLength((await rawRequest(t, port, request)).body, FITTING);
     }
   });
 }
 
 test('rejects a body that is too large before it ends', async (t) => {
   const { port } = await start(t);
-  assert.equal((await exchange(t, port, unfinished(`${FITTING} `))).status, 413);
+  assert.equal((await rawRequest(t, port, unfinished(`${FITTING} `))).status, 413);
 });
 
 test('does not bound a body with Content-Length', async (t) => {
   const { port } = await start(t);
   const request = `${HEAD}Content-Length: ${MAX_BYTES + 1}\r\n\r\n${FITTING} `;
-  assertSentWithLength((await exchange(t, port, request)).body, `${FITTING} `);
+  assertSentWithLength((await rawRequest(t, port, request)).body, `${FITTING} `);
 });
 
 test('waits for a slow body', async (t) => {
@@ -85,7 +82,7 @@ test('waits for a slow body', async (t) => {
   // Meanwhile, a gateway without the setting stops collecting a body that has begun later.
   const { origin } = await startUpstream(t, (_, response) => response.end());
   const streaming = await startProxy(t, { servers: [origin] });
-  await exchange(t, streaming.port, unfinished('{}'));
+  await rawRequest(t, streaming.port, unfinished('{}'));
 
   client.send(END);
   assertSentWithLength(parseResponse((await client.until(isWhole)).slice(length)).body, '{}');

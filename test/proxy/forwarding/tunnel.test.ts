@@ -8,18 +8,15 @@ import { describe, test } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Tunnel } from '../../../src/proxy/forwarding/tunnel.ts';
+import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import type { Echoed } from '../../support/instances/proxy.ts';
 import {
   DENIED,
   echo,
-  exchange,
   limitSet,
-  parseResponse,
-  RawClient,
   startProxy,
   startRawUpstream,
   startUpstream,
-  values,
 } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -240,7 +237,7 @@ describe('upgrades', { concurrency: true }, () => {
   test('an upgrade to h2c or TLS, or with a body, is a normal request', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    const h2c = await exchange(
+    const h2c = await rawRequest(
       t,
       port,
       'GET /a HTTP/1.1\r\nHost: h\r\nConnection: Upgrade, HTTP2-Settings\r\n' +
@@ -250,7 +247,7 @@ describe('upgrades', { concurrency: true }, () => {
     assert.deepEqual(values(plain.rawHeaders, 'upgrade'), []);
     assert.deepEqual(values(plain.rawHeaders, 'http2-settings'), []);
     // As Apache HttpClient 5.4 sends it.
-    const tls = await exchange(
+    const tls = await rawRequest(
       t,
       port,
       'GET /a HTTP/1.1\r\nHost: h\r\nUpgrade: TLS/1.2\r\nConnection: Upgrade\r\n\r\n',
@@ -262,7 +259,7 @@ describe('upgrades', { concurrency: true }, () => {
       withLength('x'.repeat(65_537)),
     ]) {
       const text = `POST /a HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: foo\r\n${body}`;
-      const posted = JSON.parse((await exchange(t, port, text)).body) as Echoed;
+      const posted = JSON.parse((await rawRequest(t, port, text)).body) as Echoed;
       assert.deepEqual(values(posted.rawHeaders, 'upgrade'), []);
       assert.ok(body.includes(posted.body) && posted.body !== '');
     }
@@ -310,7 +307,7 @@ describe('upgrades', { concurrency: true }, () => {
       socket.on('data', () => socket.write(SWITCHED)),
     );
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    assert.equal((await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 502);
+    assert.equal((await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 502);
   });
 
   test('a slow reader on one side of a tunnel causes backpressure on the other', async (t) => {
@@ -405,7 +402,7 @@ describe('upgrades', { concurrency: true }, () => {
     neighbor.send('ping');
     server.write('pong');
     // The gateway has looked at all earlier input by the time that it answers a new connection.
-    await exchange(t, port, 'invalid\r\n\r\n');
+    await rawRequest(t, port, 'invalid\r\n\r\n');
     assert.equal(server.readableLength, 0);
     assert.ok(!neighbor.text.endsWith('pong'));
 

@@ -16,6 +16,7 @@ import type { Meter } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import type { LimitSet } from '../../../src/limiter/limit-set.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
+import { RawClient } from '../../support/clients/raw-http.ts';
 import {
   END_STREAM,
   FRAMES,
@@ -24,7 +25,7 @@ import {
   RawHttp2Client,
 } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { DENIED, limitSet, RawClient, route, startProxy } from '../../support/instances/proxy.ts';
+import { DENIED, limitSet, route, startProxy } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 type Version = 'HTTP/1.1' | 'HTTP/2';

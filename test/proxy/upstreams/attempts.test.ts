@@ -5,15 +5,12 @@ import type { Socket } from 'node:net';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
+import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import {
-  exchange,
-  parseResponse,
-  RawClient,
   respondWith,
   startProxy,
   startRawUpstream,
   startUpstream,
-  values,
 } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -32,7 +29,7 @@ const DEAD = 'http://127.0.0.1:9';
 describe('upstream failures', () => {
   test('an upstream that is down causes a 502, as problem+json without internals', async (t) => {
     const { port, event } = await startProxy(t, { servers: [DEAD] });
-    const response = await exchange(t, port, GET);
+    const response = await rawRequest(t, port, GET);
     assert.equal(response.status, 502);
     assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
     assert.ok(!response.body.includes('127.0.0.1'));
@@ -49,7 +46,7 @@ describe('upstream failures', () => {
       servers: [upstream.origin],
       upstream: { timeoutMs: 100 },
     });
-    const response = await exchange(t, port, GET);
+    const response = await rawRequest(t, port, GET);
     assert.equal(response.status, 504);
     assert.equal((await event(0)).error, 'upstream_timeout');
     await eventually('the upstream connection to close', () => upstream.sockets.size === 0);
@@ -137,7 +134,7 @@ describe('upstream failures', () => {
       telemetry: { upstreamRetry: () => void retries++ },
     });
     for (const request of [GET, GET, POST, POST])
-      assert.equal((await exchange(t, port, request)).body, 'alive');
+      assert.equal((await rawRequest(t, port, request)).body, 'alive');
     assert.equal(retries, 2);
   });
 
@@ -149,7 +146,7 @@ describe('upstream failures', () => {
     // As with a Kubernetes Service, the second connection reaches a server and the first does not.
     const upstreamRetry = (): void => void server.listen(serverPort, '127.0.0.1');
     const { port } = await startProxy(t, { servers: [origin], telemetry: { upstreamRetry } });
-    assert.equal((await exchange(t, port, POST)).body, 'alive');
+    assert.equal((await rawRequest(t, port, POST)).body, 'alive');
   });
 
   test('the only address is tried as often as `retries` allows, unless TLS fails', async (t) => {
@@ -163,7 +160,7 @@ describe('upstream failures', () => {
       let retries = 0;
       const telemetry = { upstreamRetry: () => void retries++ };
       const { port } = await startProxy(t, { servers: [server], upstream, telemetry });
-      assert.equal((await exchange(t, port, POST)).status, 502);
+      assert.equal((await rawRequest(t, port, POST)).status, 502);
       assert.equal(retries, expected);
     }
   });
@@ -179,7 +176,7 @@ describe('upstream failures', () => {
     const { port } = await startProxy(t, { servers: [DEAD, upstream.origin] });
     const bigHead = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n';
     const big = bigHead + 'x'.repeat(100_000);
-    for (let i = 0; i < 2; i++) assert.equal((await exchange(t, port, big)).body, '100000');
+    for (let i = 0; i < 2; i++) assert.equal((await rawRequest(t, port, big)).body, '100000');
   });
 
   test('after a connection breaks, a GET is retried, a POST or PATCH never', async (t) => {
@@ -197,11 +194,11 @@ describe('upstream failures', () => {
       }),
     );
     const { port } = await startProxy(t, { servers: [upstream.origin, other.origin] });
-    assert.equal((await exchange(t, port, POST)).status, 502);
+    assert.equal((await rawRequest(t, port, POST)).status, 502);
     assert.equal(seen, 1, 'the POST was sent once');
-    assert.equal((await exchange(t, port, POST.replace('POST', 'PATCH'))).status, 502);
+    assert.equal((await rawRequest(t, port, POST.replace('POST', 'PATCH'))).status, 502);
     assert.equal(seen, 2, 'the PATCH was sent once');
-    assert.equal((await exchange(t, port, GET)).status, 502);
+    assert.equal((await rawRequest(t, port, GET)).status, 502);
     assert.ok(seen >= 4, 'the GET was sent twice');
   });
 
@@ -225,8 +222,8 @@ describe('upstream failures', () => {
         servers: [upstream.origin],
         upstream: { retries: 0 },
       });
-      assert.equal((await exchange(t, port, GET)).status, 200);
-      assert.equal((await exchange(t, port, request)).status, status);
+      assert.equal((await rawRequest(t, port, GET)).status, 200);
+      assert.equal((await rawRequest(t, port, request)).status, status);
       assert.equal(seen.filter((each) => each === method).length, method === 'GET' ? 3 : 1);
     }
   });
@@ -249,7 +246,7 @@ describe('upstream failures', () => {
       servers: [upstream.origin],
       clock: { ...manualMonotonicClock().clock, every },
     });
-    assert.equal((await exchange(t, port, POST)).status, 200);
+    assert.equal((await rawRequest(t, port, POST)).status, 200);
     assert.ok(timer);
     for (let elapsedMs = timer.ms; elapsedMs < 2_000; elapsedMs += timer.ms) timer.run();
     await eventually('the end of the idle connection', () => isClosed);
@@ -267,7 +264,7 @@ describe('upstream failures', () => {
       servers: [upstream.origin, DEAD],
       upstream: { retries: 3 },
     });
-    for (let i = 0; i < 2; i++) assert.equal((await exchange(t, port, GET)).status, 502);
+    for (let i = 0; i < 2; i++) assert.equal((await rawRequest(t, port, GET)).status, 502);
     assert.equal(seen, 2);
   });
 
@@ -296,15 +293,15 @@ describe('upstream failures', () => {
       upstream: { ejectAfter: 2, ejectForMs: 3_600_000, retries: 0 },
       telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
     });
-    for (let i = 0; i < 4; i++) await exchange(t, port, GET);
+    for (let i = 0; i < 4; i++) await rawRequest(t, port, GET);
     assert.deepEqual(ejected, [flaky.origin]);
     assert.equal(requests, 2);
-    for (let i = 0; i < 4; i++) assert.equal((await exchange(t, port, GET)).body, 'steady');
+    for (let i = 0; i < 4; i++) assert.equal((await rawRequest(t, port, GET)).body, 'steady');
     assert.equal(requests, 2, 'no requests while ejected');
     healthy = true;
     skippedMs = 3_600_000;
     const bodies = new Set<string>();
-    for (let i = 0; i < 4; i++) bodies.add((await exchange(t, port, GET)).body);
+    for (let i = 0; i < 4; i++) bodies.add((await rawRequest(t, port, GET)).body);
     assert.deepEqual([...bodies].sort(), ['flaky', 'steady']);
   });
 
@@ -323,10 +320,10 @@ describe('upstream failures', () => {
         telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
       });
       for (const rest of ['\r\n', 'Content-Length: 0\r\n\r\n'])
-        assert.equal((await exchange(t, port, UPGRADE + rest)).status, status);
+        assert.equal((await rawRequest(t, port, UPGRADE + rest)).status, status);
       assert.deepEqual(ejected, []);
 
-      await exchange(t, port, GET);
+      await rawRequest(t, port, GET);
       assert.equal(ejected.length, 1, 'the same failure counts for an ordinary request');
     });
   }
@@ -339,7 +336,7 @@ describe('upstream failures', () => {
       upstream: { ejectAfter: 1 },
       telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
     });
-    for (let i = 0; i < 2; i++) await exchange(t, port, `${UPGRADE}\r\n`);
+    for (let i = 0; i < 2; i++) await rawRequest(t, port, `${UPGRADE}\r\n`);
     assert.deepEqual(ejected, [DEAD]);
   });
 
@@ -355,7 +352,7 @@ describe('upstream failures', () => {
       servers: [upstream.origin],
       upstream: { ejectAfter: 1 },
     });
-    for (let i = 0; i < 3; i++) assert.equal((await exchange(t, port, GET)).status, 502);
+    for (let i = 0; i < 3; i++) assert.equal((await rawRequest(t, port, GET)).status, 502);
     assert.equal(requests, 3);
   });
 
@@ -408,7 +405,7 @@ describe('upstream failures', () => {
     );
     const { port } = await startProxy(t, { servers: [upstream.origin] });
     for (let i = 0; i < 3; i++) {
-      assert.equal((await exchange(t, port, GET)).body, 'ok');
+      assert.equal((await rawRequest(t, port, GET)).body, 'ok');
       await eventually('the connection to be closed', () => upstream.sockets.size === 0);
     }
   });
@@ -424,7 +421,7 @@ describe('upstream failures', () => {
         respondWith(`${KEPT.replace('200 OK', head)}\r\n`),
       );
       const { port } = await startProxy(t, { servers: [upstream.origin] });
-      assert.equal((await exchange(t, port, GET)).status, Number(head.slice(0, 3)));
+      assert.equal((await rawRequest(t, port, GET)).status, Number(head.slice(0, 3)));
       await eventually(
         `the connection to be closed after ${head}`,
         () => upstream.sockets.size === 0,
@@ -435,10 +432,10 @@ describe('upstream failures', () => {
   test('data on an idle connection does not become the next response', async (t) => {
     const upstream = await startRawUpstream(t, respondWith(`${KEPT}Content-Length: 2\r\n\r\nok`));
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    await exchange(t, port, GET);
+    await rawRequest(t, port, GET);
     for (const socket of upstream.sockets) socket.write(`${KEPT}Content-Length: 6\r\n\r\npoison`);
     await eventually('the connection to be dropped', () => upstream.sockets.size === 0);
-    assert.equal((await exchange(t, port, GET)).body, 'ok');
+    assert.equal((await rawRequest(t, port, GET)).body, 'ok');
   });
 
   test('connections are kept and reused', async (t) => {
@@ -449,7 +446,7 @@ describe('upstream failures', () => {
       res.end('ok');
     });
     const { port } = await startProxy(t, { servers: [upstream.origin] });
-    for (let i = 0; i < 5; i++) await exchange(t, port, i % 2 === 0 ? GET : POST);
+    for (let i = 0; i < 5; i++) await rawRequest(t, port, i % 2 === 0 ? GET : POST);
     assert.equal(ports.size, 1);
   });
 
@@ -467,7 +464,7 @@ describe('upstream failures', () => {
       servers: [upstream.origin],
       upstream: { maxConnections: 2 },
     });
-    const all = await Promise.all(Array.from({ length: 8 }, () => exchange(t, port, GET)));
+    const all = await Promise.all(Array.from({ length: 8 }, () => rawRequest(t, port, GET)));
     assert.ok(all.every((response) => response.status === 200));
     assert.equal(most, 2);
   });

@@ -10,12 +10,10 @@ import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import type { UpstreamConfig } from '../../../src/config/config.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
+import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
-  exchange,
   failOnBug,
-  parseResponse,
-  RawClient,
   SERVER,
   startProxy,
   startUpstream,
@@ -37,7 +35,7 @@ async function startNamed(t: TestContext, names: string, upstream: Partial<Upstr
   const origins = servers.map(({ origin }) => origin);
   const { gateway, port, snapshot } = await startProxy(t, { servers: origins, upstream });
   const send = async (fields = ''): Promise<string> =>
-    (await exchange(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`)).body;
+    (await rawRequest(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`)).body;
   return { gateway, snapshot, origins, send };
 }
 
@@ -183,7 +181,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
     });
 
     for (let i = 0; i < 10; i++) {
-      assert.equal((await exchange(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 200);
+      assert.equal((await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 200);
     }
     assert.equal(failures, 3);
   });

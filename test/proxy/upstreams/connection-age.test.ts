@@ -6,7 +6,8 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
-import { exchange, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { rawRequest } from '../../support/clients/raw-http.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -22,7 +23,7 @@ test('an HTTP/1.1 connection is closed after the request in which it gets too ol
   const { port } = await startProxy(t, { servers: [upstream.origin], clock });
   for (const ms of [0, 47_000, 25_000, 0]) {
     skip(ms);
-    assert.equal((await exchange(t, port, REQUEST)).status, 200);
+    assert.equal((await rawRequest(t, port, REQUEST)).status, 200);
   }
   const [first, second, third, fourth] = ports;
   assert.deepEqual([second, third], [first, first]);

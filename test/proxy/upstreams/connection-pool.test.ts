@@ -4,15 +4,10 @@ import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import type { GatewayOptions, RawResponse } from '../../support/instances/proxy.ts';
-import {
-  exchange,
-  parseResponse,
-  RawClient,
-  startProxy,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import type { RawResponse } from '../../support/clients/raw-http.ts';
+import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
+import type { GatewayOptions } from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
 
@@ -38,7 +33,7 @@ async function open(t: TestContext, port: number, text: string): Promise<RawClie
 
 async function assertServed(t: TestContext, port: number, client: string): Promise<void> {
   const responses: RawResponse[] = [];
-  for (let i = 0; i < 5; i++) responses.push(await exchange(t, port, request(client)));
+  for (let i = 0; i < 5; i++) responses.push(await rawRequest(t, port, request(client)));
   assert.deepEqual(
     responses.map(({ status }) => status),
     [200, 200, 200, 200, 200],
@@ -175,7 +170,7 @@ describe('connections to a server', { concurrency: true }, () => {
     const first = await RawClient.open(t, port);
     first.send(request(OTHER));
     await eventually('the first request', () => upstream.sockets.size === 1);
-    assert.equal((await exchange(t, port, request(OTHER))).status, 503);
+    assert.equal((await rawRequest(t, port, request(OTHER))).status, 503);
     assert.equal((await event(0)).error, 'upstream_overloaded');
     assert.equal(parseResponse(first.text).status, 0);
   });

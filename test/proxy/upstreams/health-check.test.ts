@@ -9,14 +9,9 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Logger } from '../../../src/base/logger.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { resetStream } from '../../support/clients/node-http2.ts';
+import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import {
-  exchange,
-  RawClient,
-  startProxy,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 
@@ -78,13 +73,13 @@ async function start(t: TestContext, options: GatewayOptions) {
     running.gateway.upstreams()[0]?.servers[index]?.isUnhealthy;
   const names = async (count: number): Promise<string> => {
     let all = '';
-    for (let i = 0; i < count; i++) all += (await exchange(t, running.port, GET)).body;
+    for (let i = 0; i < count; i++) all += (await rawRequest(t, running.port, GET)).body;
     return all;
   };
   const failedPosts = async (count: number): Promise<number> => {
     let failed = 0;
     for (let i = 0; i < count; i++) {
-      if ((await exchange(t, running.port, POST)).status !== 200) failed++;
+      if ((await rawRequest(t, running.port, POST)).status !== 200) failed++;
     }
     return failed;
   };
@@ -254,7 +249,7 @@ describe('health checks', { concurrency: true }, () => {
       () => lines.length >= 2,
     );
     assert.match(lines.join(), /^warn .*no response for .*,info .* passed its health check again/);
-    assert.equal((await exchange(t, port, GET)).status, 200);
+    assert.equal((await rawRequest(t, port, GET)).status, 200);
   });
 
   test('a server may close idle connections, but not reset all checks', async (t) => {

@@ -17,6 +17,7 @@ import fc from 'fast-check';
 import { FrameReader } from '../../../src/http/http2/frames.ts';
 import { HpackDecoder } from '../../../src/http/http2/hpack.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
+import { RawClient } from '../../support/clients/raw-http.ts';
 import {
   END_HEADERS,
   END_STREAM,
@@ -27,7 +28,7 @@ import {
   PREFACE,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { RawClient, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** In random responses: the path of the request, without the slash. */

@@ -9,10 +9,9 @@ import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import type { DecideOptions, LimitSet, Outcome } from '../../../src/limiter/limit-set.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
+import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import {
-  exchange,
   noLimits,
-  RawClient,
   route,
   startProxy,
   startUpstream,
@@ -80,7 +79,7 @@ async function startSite(t: TestContext) {
     failedShare: () => ratesBetween(atStart, metrics.totals(), 60).upstream('main').failedShare,
     responses: () => metrics.totals().upstreams.get('main')?.responses,
     reload: () => gateway.apply(snapshot(options)),
-    quick: () => finish(() => exchange(t, port, get('/quick'))),
+    quick: () => finish(() => rawRequest(t, port, get('/quick'))),
     cancel: (client: RawClient) => finish(() => client.socket.resetAndDestroy()),
     /** Sends a request, and waits until it has reached the application or the queue. */
     async send(request: string): Promise<RawClient> {

@@ -5,8 +5,9 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
+import { rawRequest } from '../../support/clients/raw-http.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import { exchange, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -58,7 +59,7 @@ async function start(t: TestContext, options: GatewayOptions['upstream'] = {}) {
     /** Sends a request several times in a row, and returns the statuses. */
     async send(request: string, count: number): Promise<number[]> {
       const statuses: number[] = [];
-      for (let i = 0; i < count; i++) statuses.push((await exchange(t, port, request)).status);
+      for (let i = 0; i < count; i++) statuses.push((await rawRequest(t, port, request)).status);
       return statuses;
     },
     /** Closes the connections of the server, and waits until the gateway has closed them, too. */

@@ -9,9 +9,9 @@ import { describe, test } from 'node:test';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { fitServerToOpenFiles } from '../../../src/runtime/max-open-files.ts';
+import { RawClient } from '../../support/clients/raw-http.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
-  RawClient,
   SERVER,
   startProxy,
   startRawUpstream,

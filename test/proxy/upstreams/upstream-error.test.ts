@@ -3,10 +3,9 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { UpstreamError } from '../../../src/base/vocabulary/telemetry.ts';
+import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
-  exchange,
-  RawClient,
   respondWith,
   startProxy,
   startRawUpstream,
@@ -23,7 +22,7 @@ async function errorOf(
   status = 502,
 ): Promise<UpstreamError> {
   const { port, event } = await startProxy(t, options);
-  const response = await exchange(t, port, GET);
+  const response = await rawRequest(t, port, GET);
   assert.equal(response.status, status);
   const { upstreamError } = await event(0);
   assert.ok(upstreamError);
@@ -69,7 +68,7 @@ describe('a failed request is logged with cause, server and hint', () => {
     const { port, event } = await startProxy(t, { servers: [origin], upstream });
     (await RawClient.open(t, port)).send(GET);
     await eventually('the first request to take the connection', () => sockets.size === 1);
-    assert.equal((await exchange(t, port, GET)).status, 503);
+    assert.equal((await rawRequest(t, port, GET)).status, 503);
     const { upstreamError } = await event(0);
     assert.match(
       upstreamError?.cause ?? '',
@@ -146,7 +145,7 @@ describe('a failed request is logged with cause, server and hint', () => {
     const { origin } = await startUpstream(t, (_req, res) => res.end());
     const { port, event } = await startProxy(t, { servers: ['http://127.0.0.1:9', origin] });
     for (const index of [0, 1]) {
-      assert.equal((await exchange(t, port, GET)).status, 200);
+      assert.equal((await rawRequest(t, port, GET)).status, 200);
       assert.equal((await event(index)).upstreamError, undefined);
     }
   });

@@ -4,8 +4,8 @@ import { Buffer } from 'node:buffer';
 import type { TestContext } from 'node:test';
 import type { HeaderField } from '../../../src/http/http2/hpack.ts';
 import { HpackDecoder } from '../../../src/http/http2/hpack.ts';
-import { RawClient } from '../instances/proxy.ts';
 import { eventually } from '../time/eventually.ts';
+import { RawClient } from './raw-http.ts';
 
 export const FRAMES = {
   data: 0,

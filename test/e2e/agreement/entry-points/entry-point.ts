@@ -1,7 +1,7 @@
 /** What the entry points have in common, so that the same requests can be played through each. */
 import type { DescribedRequest } from '../../../../src/request/normalized-request.ts';
 import { fieldsOf } from '../../../../src/request/normalized-request.ts';
-import { values } from '../../../support/instances/proxy.ts';
+import { values } from '../../../support/clients/raw-http.ts';
 import { CONFIGURED_FIELD } from '../drawn-limits.ts';
 import type { ClientRequest, TimedRequest } from '../drawn-requests.ts';
 import { headersOf, TRUSTED_PROXY } from '../drawn-requests.ts';

@@ -15,6 +15,7 @@ import type {
 import { GrpcError, grpcService } from '../../../../src/extensions/envoy/protocol/grpc-service.ts';
 import { EchoClient } from '../../../support/clients/grpc.ts';
 import { request } from '../../../support/clients/http.ts';
+import { RawClient } from '../../../support/clients/raw-http.ts';
 import {
   END_STREAM,
   FRAMES,
@@ -27,7 +28,7 @@ import {
 } from '../../../support/clients/raw-http2.ts';
 import type { KeyPair } from '../../../support/inputs/certificates.ts';
 import { createCertificates } from '../../../support/inputs/certificates.ts';
-import { RawClient, startProxy } from '../../../support/instances/proxy.ts';
+import { startProxy } from '../../../support/instances/proxy.ts';
 import { withoutLinux } from '../../../support/machine/machine.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../../support/time/manual-monotonic-clock.ts';
