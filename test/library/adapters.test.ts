@@ -15,7 +15,7 @@ import { Hono } from 'hono';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Key, LimiterOptions, Logger } from '../../src/library/types/index.d.ts';
 import type { Reply, RequestOptions } from '../support/clients/http.ts';
-import { Connection, request } from '../support/clients/http.ts';
+import { HttpConnection, request } from '../support/clients/http.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 type Next = (error?: unknown) => void;
@@ -180,7 +180,7 @@ describe('the client address', () => {
       express().use(slow, createLimiter({ rate: '1/1m', logger }).express(), handler),
     );
     {
-      await using connection = await Connection.open(app.port);
+      await using connection = await HttpConnection.open(app.port);
       connection.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
     }
     await left.promise;
@@ -381,7 +381,7 @@ describe('adapters', () => {
     const hold: Handler = ({ url }, response) => void (url === '/held' ? held++ : response.end());
     await using app = await App.start(express().use(limiter.express(), hold));
     {
-      await using connection = await Connection.open(app.port);
+      await using connection = await HttpConnection.open(app.port);
       connection.write('GET /held HTTP/1.1\r\nHost: a\r\n\r\n');
       await eventually('the handler runs', () => held === 1);
       assert.equal((await app.get()).status, 429);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import type { ChildProcess } from 'node:child_process';
 import { describe, it } from 'node:test';
-import { Connection, request } from '../support/clients/http.ts';
+import { HttpConnection, request } from '../support/clients/http.ts';
 import { ROOT, readPage } from '../support/docs/markdown.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -28,7 +28,7 @@ describe(`the application in ${GUIDE}`, () => {
     }
     for (const port of ports) {
       await eventually('the application listens', async () => {
-        await using connection = await Connection.open(port);
+        await using connection = await HttpConnection.open(port);
         return !connection.ended;
       });
     }

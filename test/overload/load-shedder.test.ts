@@ -9,7 +9,7 @@ import { LoadShedder } from '../../src/overload/load-shedder.ts';
 import type { ProcessMemory } from '../../src/overload/memory-gauge.ts';
 import { MemoryGauge } from '../../src/overload/memory-gauge.ts';
 import type { Service } from '../../src/proxy/service.ts';
-import { Connection, request } from '../support/clients/http.ts';
+import { HttpConnection, request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../support/clients/raw-http2.ts';
 import { startProxy, startRawUpstream } from '../support/instances/proxy.ts';
@@ -240,7 +240,7 @@ async function startShedding(t: TestContext, connectionBytes = 1024 ** 3) {
   return { ...running, memory, shed, auth, envoy, fill };
 }
 
-async function statusOn(connection: Connection): Promise<number> {
+async function statusOn(connection: HttpConnection): Promise<number> {
   connection.write('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
   return (await connection.readReply()).status;
 }
@@ -282,7 +282,7 @@ describe('a gateway whose memory is nearly full', { concurrency: true }, () => {
     const idle = await RawClient.open(t, port);
     idle.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     await idle.until((text) => text.endsWith('\r\n\r\n'));
-    await using toAuth = await Connection.open(auth.port);
+    await using toAuth = await HttpConnection.open(auth.port);
     assert.equal(await statusOn(toAuth), 200);
     await fill(0.62);
 
@@ -311,8 +311,8 @@ describe('a gateway whose memory is nearly full', { concurrency: true }, () => {
   test('keeps the connections of services, and refuses only forward auth', async (t) => {
     const { port, auth, envoy, gateway, fill, memory, shed } = await startShedding(t);
     const visitor = await RawClient.open(t, port);
-    await using toAuth = await Connection.open(auth.port);
-    await using toEnvoy = await Connection.open(envoy.port);
+    await using toAuth = await HttpConnection.open(auth.port);
+    await using toEnvoy = await HttpConnection.open(envoy.port);
     await eventually('the connections', () => gateway.connections === 3);
     await fill(0.7);
 

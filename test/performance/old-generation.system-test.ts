@@ -15,7 +15,7 @@ import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
-import { Connection, formatRequest, startUpstream } from '../support/clients/http.ts';
+import { formatRequest, HttpConnection, startUpstream } from '../support/clients/http.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { FROM_SOURCES, startGateway } from '../support/instances/gateway-process.ts';
@@ -68,7 +68,7 @@ function headersOf(client: number): Record<string, string> {
 /** Gives each client a connection of its own. */
 function connectHttp1(t: TestContext, { port }: Gateway): Promise<Send[]> {
   const clients = Array.from({ length: CLIENTS }, async (_, client) => {
-    const connection = await Connection.open(port);
+    const connection = await HttpConnection.open(port);
     t.after(() => connection.socket.destroy());
     return async () => {
       connection.write(formatRequest({ port, headers: headersOf(client) }));

@@ -20,7 +20,7 @@ import { EventEmitter, once } from 'node:events';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import manifest from '../../package.json' with { type: 'json' };
-import { Connection, startUpstream } from '../support/clients/http.ts';
+import { HttpConnection, startUpstream } from '../support/clients/http.ts';
 import type { RequestShape } from '../support/inputs/request-shapes.ts';
 import { BROWSER_REQUEST, formatTemplate, TINY_REQUEST } from '../support/inputs/request-shapes.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
@@ -124,7 +124,7 @@ async function measure(scenario: Scenario): Promise<Cost> {
   });
   // A graceful shutdown polls with a periodic task, and the probe has turned these tasks off.
   await using _killer = { [Symbol.asyncDispose]: () => gateway.kill9() };
-  await using connection = await Connection.open(gateway.port);
+  await using connection = await HttpConnection.open(gateway.port);
 
   const rounds: Cost[] = [];
   for (let round = 0; round < WARM_UP_ROUNDS + MEASURED_ROUNDS; round++) {
@@ -151,7 +151,7 @@ async function measure(scenario: Scenario): Promise<Cost> {
 }
 
 /** Sends the requests of one round, one after the other, and returns their statuses. */
-async function sendRound(connection: Connection, scenario: Scenario): Promise<Set<number>> {
+async function sendRound(connection: HttpConnection, scenario: Scenario): Promise<Set<number>> {
   const template = formatTemplate(scenario.request, 'example.com').replace('{path}', '/products');
   const statuses = new Set<number>();
   for (let i = 0; i < REQUESTS_PER_ROUND; i++) {

@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import type { Upstream } from '../support/clients/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../support/clients/http.ts';
+import { formatRequest, HttpConnection, request, startUpstream } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
@@ -33,7 +33,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
       setTimeout(() => response.end(message.url), 20 - Number(message.url?.slice(1)));
     });
     await using gateway = await startApp(config(upstream, '10/1h'));
-    await using connection = await Connection.open(gateway.port);
+    await using connection = await HttpConnection.open(gateway.port);
     const paths = Array.from({ length: 15 }, (_, i) => `/${i}`);
     connection.write(
       Buffer.concat(paths.map((path) => formatRequest({ port: gateway.port, path }))),
@@ -77,7 +77,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
       method: 'PUT',
       headers: { Expect: '100-continue', 'Content-Length': '5' },
     });
-    await using connection = await Connection.open(gateway.port);
+    await using connection = await HttpConnection.open(gateway.port);
     connection.write(head);
     assert.equal((await connection.readHead()).status, 100);
     connection.write('hello');
@@ -245,7 +245,7 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
       const body = reply.json() as { status: number; code: string };
       assert.deepEqual([body.status, body.code], [status, code]);
     }
-    await using garbage = await Connection.open(port);
+    await using garbage = await HttpConnection.open(port);
     garbage.write('GET / HTTP/1.1\r\nno colon\r\n\r\n');
     assert.equal((await garbage.readReply()).status, 400);
 

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import type { Upstream } from '../support/clients/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../support/clients/http.ts';
+import { formatRequest, HttpConnection, request, startUpstream } from '../support/clients/http.ts';
 import { startApp } from '../support/instances/app.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
@@ -101,7 +101,7 @@ describe('an instance that stops', () => {
 
   it('responds to one more request on an open connection', async () => {
     await using gateway = await startApp(config(await onOwnPort()));
-    await using connection = await Connection.open(gateway.port);
+    await using connection = await HttpConnection.open(gateway.port);
     connection.write(formatRequest({ port: gateway.port }));
     assert.equal((await connection.readReply()).status, 200);
     const stopped = gateway.stop();
@@ -114,7 +114,7 @@ describe('an instance that stops', () => {
 
   it('responds to a request that arrives while it gets no CPU time', async () => {
     await using gateway = await startApp(config(await onOwnPort()));
-    await using connection = await Connection.open(gateway.port);
+    await using connection = await HttpConnection.open(gateway.port);
     connection.write(formatRequest({ port: gateway.port }));
     assert.equal((await connection.readReply()).status, 200);
     const stopped = gateway.stop();
@@ -144,7 +144,7 @@ describe('an instance that stops', () => {
 
   it('does not wait for clients of the admin API', async () => {
     await using gateway = await startApp(config());
-    await using client = await Connection.open(gateway.adminPort);
+    await using client = await HttpConnection.open(gateway.adminPort);
     const headers = {
       'Content-Type': 'application/json',
       'Content-Length': '99',

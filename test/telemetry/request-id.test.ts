@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Reply, Upstream } from '../support/clients/http.ts';
-import { Connection, request, startUpstream } from '../support/clients/http.ts';
+import { HttpConnection, request, startUpstream } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -90,7 +90,7 @@ it('passes on the ID of the upstream, and logs both IDs', async () => {
 it('leaves the header alone without requestIdHeader, and logs no empty host', async () => {
   await using upstream = await startEcho();
   await using app = await startWithIds(upstream, { requestIdHeader: undefined });
-  await using connection = await Connection.open(app.port);
+  await using connection = await HttpConnection.open(app.port);
   connection.write('GET / HTTP/1.0\r\nX-Request-Id: a\r\n\r\n');
   const reply = await connection.readReply('GET');
 

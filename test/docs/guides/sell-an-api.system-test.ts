@@ -6,7 +6,12 @@ import { describe, it } from 'node:test';
 import OpenAI from 'openai';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { Reply } from '../../support/clients/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import {
+  formatRequest,
+  HttpConnection,
+  request,
+  startUpstream,
+} from '../../support/clients/http.ts';
 import {
   configOf,
   GUIDES,
@@ -185,7 +190,7 @@ for (const { title, text } of readStepsFrom('Set a monthly quota', GUIDE)) {
       const { app, server } = shop;
       await register(app, 'abc', PRO);
       {
-        await using connection = await Connection.open(app.port);
+        await using connection = await HttpConnection.open(app.port);
         const headers = { Authorization: 'Bearer abc' };
         connection.write(formatRequest({ port: app.port, path: '/hang', headers }));
         await eventually('the API has the request', () => server.requests === 1);

@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Random } from '../../../src/base/random.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import { Connection, formatRequest } from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection } from '../../support/clients/http.ts';
 import { startEnvoy } from '../../support/servers/envoy.ts';
 import type {
   Descriptor,
@@ -191,8 +191,8 @@ export async function compareServices(
     },
   });
   const [first = 0, second = 0] = envoy.ports;
-  await using firstConnection = await Connection.open(first);
-  await using secondConnection = await Connection.open(second);
+  await using firstConnection = await HttpConnection.open(first);
+  await using secondConnection = await HttpConnection.open(second);
   const connections = [firstConnection, secondConnection] as const;
   const random = seededRandom(seed);
   const differences: Difference[] = [];
@@ -213,7 +213,7 @@ export async function compareServices(
 }
 
 async function ask(
-  connection: Connection,
+  connection: HttpConnection,
   message: Buffer,
   service: RateLimitService,
   request: RateLimitRequest,

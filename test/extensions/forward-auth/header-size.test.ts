@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { Connection } from '../../support/clients/http.ts';
+import { HttpConnection } from '../../support/clients/http.ts';
 import type { ForwardAuthApp } from '../../support/instances/app.ts';
 import { startAppWithForwardAuth } from '../../support/instances/app.ts';
 
@@ -57,7 +57,7 @@ describe('the response header of forward auth', () => {
       'X-Forwarded-For': '192.0.2.1',
       ...fields,
     }).map(([name, value]) => `${name}: ${value}\r\n`);
-    await using connection = await Connection.open(app.forwardAuthPort);
+    await using connection = await HttpConnection.open(app.forwardAuthPort);
     let received = '';
     connection.socket.on('data', (chunk) => {
       received += chunk;

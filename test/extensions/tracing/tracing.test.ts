@@ -8,7 +8,12 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { after, before, describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import type { Reply, RequestOptions, Upstream } from '../../support/clients/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import {
+  formatRequest,
+  HttpConnection,
+  request,
+  startUpstream,
+} from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
@@ -323,7 +328,7 @@ describe('tracing', { concurrency: 4 }, () => {
 
   it('a client that disconnects ends the upstream call, which is not an error', async () => {
     const { traceId, parent } = caller('01');
-    const connection = await Connection.open(gateway.port);
+    const connection = await HttpConnection.open(gateway.port);
     connection.write(
       formatRequest({ port: gateway.port, path: '/plain/slow', headers: { traceparent: parent } }),
     );

@@ -5,7 +5,12 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import {
+  formatRequest,
+  HttpConnection,
+  request,
+  startUpstream,
+} from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -167,8 +172,8 @@ describe('costs', { concurrency: true }, () => {
     const chunk = { choices: [{ index: 0, delta: { content: ' word' } }] };
     const event = `data: ${JSON.stringify(chunk)}\n\n`;
     const answer = { headers: { 'Content-Type': 'text/event-stream' }, body: event.repeat(50) };
-    const send = async (path: string): Promise<Connection> => {
-      const client = await Connection.open(app.port);
+    const send = async (path: string): Promise<HttpConnection> => {
+      const client = await HttpConnection.open(app.port);
       const headers = { 'Content-Type': 'application/json', 'X-Answer': JSON.stringify(answer) };
       client.write(formatRequest({ port: app.port, method: 'POST', path, headers, body }));
       return client;

@@ -9,7 +9,12 @@ import { buffer } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import type { RequestOptions } from '../../support/clients/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import {
+  formatRequest,
+  HttpConnection,
+  request,
+  startUpstream,
+} from '../../support/clients/http.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
@@ -76,8 +81,8 @@ async function start(t: TestContext, limits: object = {}, app?: object) {
   t.after(() => instance[Symbol.asyncDispose]());
   const { port } = instance;
 
-  async function send(options: Omit<RequestOptions, 'port'>): Promise<Connection> {
-    const connection = await Connection.open(port);
+  async function send(options: Omit<RequestOptions, 'port'>): Promise<HttpConnection> {
+    const connection = await HttpConnection.open(port);
     t.after(() => connection.socket.destroy());
     connection.write(formatRequest({ port, ...options }));
     return connection;
@@ -98,7 +103,7 @@ async function start(t: TestContext, limits: object = {}, app?: object) {
   }
 
   /** Returns a visitor whose request has been queued for most of `wait`, and is still queued. */
-  async function keepVisitorWaiting(): Promise<Connection> {
+  async function keepVisitorWaiting(): Promise<HttpConnection> {
     const visitor = await send({ path: '/1', headers: { 'X-Client': 'visitor' } });
     const length = (): Promise<number> => metric(instance.adminUrl, /^sluice_queue_length\{/);
     await eventually('a request waits', async () => (await length()) === 1);
@@ -109,7 +114,7 @@ async function start(t: TestContext, limits: object = {}, app?: object) {
   }
 
   /** Begins an upload that is too large to be received before the decision. */
-  async function beginUpload(): Promise<Connection> {
+  async function beginUpload(): Promise<HttpConnection> {
     const headers = { 'Content-Length': String(CONTENT.length) };
     const body = CONTENT.subarray(0, MEBIBYTE + 1);
     const client = await send({ method: 'POST', path: '/2', headers, body });

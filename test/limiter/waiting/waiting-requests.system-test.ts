@@ -9,7 +9,12 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import {
+  formatRequest,
+  HttpConnection,
+  request,
+  startUpstream,
+} from '../../support/clients/http.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
@@ -66,7 +71,7 @@ async function startBusy<I extends Instance & AsyncDisposable>(
   t.after(() => instance[Symbol.asyncDispose]());
   const { port } = instance;
 
-  const holder = await Connection.open(port);
+  const holder = await HttpConnection.open(port);
   t.after(() => holder.socket.destroy());
   holder.write(formatRequest({ port, path: '/hold' }));
   await eventually('the permit is taken', () => paths.length === 1);
@@ -76,8 +81,8 @@ async function startBusy<I extends Instance & AsyncDisposable>(
     await eventually(`${count} requests wait`, async () => (await length()) === count);
   }
 
-  async function send(options: Omit<RequestOptions, 'port'> = {}): Promise<Connection> {
-    const connection = await Connection.open(port);
+  async function send(options: Omit<RequestOptions, 'port'> = {}): Promise<HttpConnection> {
+    const connection = await HttpConnection.open(port);
     t.after(() => connection.socket.destroy());
     connection.write(formatRequest({ port, ...options }));
     return connection;
@@ -182,7 +187,7 @@ describe('a request that has waited', () => {
   it('is forwarded with its whole body, whatever part was read meanwhile', async (t) => {
     const busy = await startBusy(t, startApp);
     const sizes = [1, 100_000, 10 * MEGABYTE];
-    const clients: Connection[] = [];
+    const clients: HttpConnection[] = [];
     for (const size of sizes) {
       clients.push(await busy.send({ method: 'POST', body: Buffer.alloc(size) }));
     }
@@ -324,7 +329,7 @@ describe('a reload while a request waits', () => {
     const busy = await startBusy(t, startApp);
     const other = await startHoldingUpstream(t);
     const paths = ['/1', '/2', '/3'];
-    const clients: Connection[] = [];
+    const clients: HttpConnection[] = [];
     for (const path of paths) {
       clients.push(await busy.send({ path }));
       await busy.queued(clients.length);

@@ -2,7 +2,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import {
+  formatRequest,
+  HttpConnection,
+  request,
+  startUpstream,
+} from '../../support/clients/http.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
@@ -53,7 +58,7 @@ describe('waiting requests', () => {
       const holds = send('/holds');
       await reaches(gateway, 'sluice_decisions_total', 1);
       const waits = send('/waits');
-      const leaving = await Connection.open(gateway.port);
+      const leaving = await HttpConnection.open(gateway.port);
       leaving.write(formatRequest({ port: gateway.port, path: '/leaves' }));
       await reaches(gateway, 'sluice_queue_length{limit="app"}', 2);
 
@@ -118,7 +123,7 @@ describe('waiting requests', () => {
       },
     });
     await request({ port: gateway.port });
-    await using waiting = await Connection.open(gateway.port);
+    await using waiting = await HttpConnection.open(gateway.port);
     waiting.write(formatRequest({ port: gateway.port }));
     await using opened = await openPage(browser, `${gateway.adminUrl}/#/limits`);
 

@@ -3,7 +3,12 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import type { Upstream } from '../../support/clients/http.ts';
-import { Connection, formatRequest, request, startUpstream } from '../../support/clients/http.ts';
+import {
+  formatRequest,
+  HttpConnection,
+  request,
+  startUpstream,
+} from '../../support/clients/http.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
@@ -108,7 +113,7 @@ describe('two workers', { concurrency: 3 }, () => {
     ];
     await using gateway = await startGateway({ config: config({ limits, routes }) });
     // One connection stays with one worker.
-    await using connection = await Connection.open(gateway.port);
+    await using connection = await HttpConnection.open(gateway.port);
     const statusOf = async (path: string): Promise<number> => {
       connection.write(formatRequest({ port: gateway.port, path }));
       return (await connection.readReply()).status;
@@ -311,7 +316,7 @@ describe('two workers', { concurrency: 3 }, () => {
     writeFileSync(gateway.configFile, JSON.stringify(changed));
     assert.match(JSON.stringify(await reload(gateway)), APPLIED);
     const connections = await Promise.all(
-      Array.from({ length: 6 }, () => Connection.open(gateway.port)),
+      Array.from({ length: 6 }, () => HttpConnection.open(gateway.port)),
     );
     for (const connection of connections) connection.write(formatRequest({ port: gateway.port }));
     await eventually('the requests are in flight', async () => {

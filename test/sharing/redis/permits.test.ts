@@ -1,7 +1,7 @@
 /** Requests in progress keep their permits when Redis loses its data. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { Connection, formatRequest, startUpstream } from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection, startUpstream } from '../../support/clients/http.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -42,7 +42,7 @@ it('three instances never exceed max requests in progress when Redis restarts em
   const offer = async (path: keyof typeof inFlight): Promise<number> => {
     let denied = 0;
     for (const { port } of gateways) {
-      const client = started.use(await Connection.open(port));
+      const client = started.use(await HttpConnection.open(port));
       const before = inFlight[path];
       let answered = false;
       client.write(formatRequest({ port, path }));

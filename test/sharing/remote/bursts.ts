@@ -1,7 +1,7 @@
 /** Sends requests that arrive together, and keeps the allowed ones in progress. */
 import type { ServerResponse } from 'node:http';
 import type { Upstream } from '../../support/clients/http.ts';
-import { Connection, formatRequest, startUpstream } from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection, startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { ignoreRequestTimes } from '../../support/instances/ignore-request-times.ts';
 
@@ -70,7 +70,7 @@ export class Bursts implements AsyncDisposable {
     );
   }
 
-  #sendOn(connection: Connection, port: number, request: BurstRequest): Promise<Outcome> {
+  #sendOn(connection: HttpConnection, port: number, request: BurstRequest): Promise<Outcome> {
     const { method = 'GET', path, key } = request;
     const id = String(this.#onArrival.size);
     const { promise, resolve, reject } = Promise.withResolvers<Outcome>();
@@ -106,8 +106,8 @@ export class Bursts implements AsyncDisposable {
  * Opens a connection, and waits until the instance has responded on it. Node.js accepts only one
  * connection in each iteration of its event loop, so requests on new ones do not arrive together.
  */
-async function openAccepted(port: number): Promise<Connection> {
-  const connection = await Connection.open(port);
+async function openAccepted(port: number): Promise<HttpConnection> {
+  const connection = await HttpConnection.open(port);
   connection.write(formatRequest({ port, path: '/without-a-route' }));
   await connection.readReply('GET');
   return connection;

@@ -43,7 +43,7 @@ export interface RequestOptions {
 
 /** Sends one request on a new connection and reads the whole response. */
 export async function request(options: RequestOptions): Promise<Reply> {
-  await using connection = await Connection.open(options.port);
+  await using connection = await HttpConnection.open(options.port);
   const method = options.method ?? 'GET';
   connection.write(
     formatRequest({ ...options, headers: [...toFields(options.headers), ['Connection', 'close']] }),
@@ -67,8 +67,11 @@ export function formatRequest(options: RequestOptions): Buffer {
   return Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), body]);
 }
 
-/** A connection to 127.0.0.1 that sends raw text and reads responses one after another. */
-export class Connection implements AsyncDisposable {
+/**
+ * A connection to 127.0.0.1 that parses responses one after another, and rejects invalid ones. To
+ * look at the received bytes instead, use `RawClient`.
+ */
+export class HttpConnection implements AsyncDisposable {
   readonly socket: Socket;
   readonly #readTimeoutMs: number;
   #buffer: Buffer = Buffer.alloc(0);
@@ -94,17 +97,17 @@ export class Connection implements AsyncDisposable {
   }
 
   /** @param readTimeoutMs a read rejects if no data arrives for this time */
-  static async open(port: number, readTimeoutMs = PATIENCE_MS): Promise<Connection> {
+  static async open(port: number, readTimeoutMs = PATIENCE_MS): Promise<HttpConnection> {
     const socket = connect({ port, host: '127.0.0.1', noDelay: true, allowHalfOpen: true });
     await once(socket, 'connect');
-    return new Connection(socket, readTimeoutMs);
+    return new HttpConnection(socket, readTimeoutMs);
   }
 
   /** Connects from another loopback address, which Linux has without any setup. */
-  static async openFrom(localAddress: string, port: number): Promise<Connection> {
+  static async openFrom(localAddress: string, port: number): Promise<HttpConnection> {
     const socket = connect({ port, host: '127.0.0.1', localAddress, noDelay: true });
     await once(socket, 'connect');
-    return new Connection(socket, PATIENCE_MS);
+    return new HttpConnection(socket, PATIENCE_MS);
   }
 
   /** True after the server has closed or reset the connection. */

@@ -1,7 +1,7 @@
 /** Starts Envoy with its rate limit filter, or as a proxy for Redis. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Connection } from '../clients/http.ts';
+import { HttpConnection } from '../clients/http.ts';
 import { end, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
 import { temporaryFolder } from '../machine/temporary-folder.ts';
@@ -84,7 +84,7 @@ async function launch(config: object, ports: readonly number[]): Promise<Envoy> 
   try {
     await eventually('Envoy accepts connections', async () => {
       if (hasEnded(child)) return true;
-      for (const port of ports) await (await Connection.open(port))[Symbol.asyncDispose]();
+      for (const port of ports) await (await HttpConnection.open(port))[Symbol.asyncDispose]();
       return true;
     });
     if (hasEnded(child)) throw new Error('Envoy exited');

@@ -1,7 +1,7 @@
 /** Runs a real nginx for a test. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { Connection } from '../clients/http.ts';
+import { HttpConnection } from '../clients/http.ts';
 import { freePort } from '../machine/free-port.ts';
 import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { startReadyServer } from './ready-server.ts';
@@ -42,7 +42,7 @@ export async function startNginx(
     args: ['-p', dir, '-c', 'nginx.conf', '-e', 'stderr'],
     dir,
     async ready() {
-      await using _connection = await Connection.open(port);
+      await using _connection = await HttpConnection.open(port);
       return true;
     },
   });

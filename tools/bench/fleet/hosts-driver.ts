@@ -3,19 +3,19 @@
  * host, and replies with the number of allowed checks. It fails if a connection has ended.
  */
 import assert from 'node:assert/strict';
-import { Connection, formatRequest } from '../../../test/support/clients/http.ts';
+import { formatRequest, HttpConnection } from '../../../test/support/clients/http.ts';
 import type { Round } from './hosts.ts';
 
 const PARALLEL_CHECKS = 16;
 const REQUEST = { 'X-Forwarded-Method': 'GET', 'X-Forwarded-Host': 'api', 'X-Forwarded-Uri': '/' };
-const connections = new Map<string, Connection>();
+const connections = new Map<string, HttpConnection>();
 
 async function play({ port, hosts }: Round): Promise<number> {
   const remaining = hosts.values();
   let allowed = 0;
   const work = async (): Promise<void> => {
     for (const { address, key } of remaining) {
-      const connection = connections.get(address) ?? (await Connection.openFrom(address, port));
+      const connection = connections.get(address) ?? (await HttpConnection.openFrom(address, port));
       connections.set(address, connection);
       const headers = { ...REQUEST, 'X-Forwarded-For': address, 'X-Api-Key': key };
       connection.write(formatRequest({ port, path: '/v1/check', headers }));

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Reply } from '../../../test/support/clients/http.ts';
-import { Connection, formatRequest, request } from '../../../test/support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../../../test/support/clients/http.ts';
 import { createCertificates } from '../../../test/support/inputs/certificates.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
@@ -188,9 +188,9 @@ async function runClient(fleet: RunningFleet, client: Client, key: string, start
   };
 
   await using cleanup = new AsyncDisposableStack();
-  let connection: Connection | undefined;
+  let connection: HttpConnection | undefined;
   const sendOnConnection = async (port: number): Promise<Reply> => {
-    connection ??= cleanup.use(await Connection.open(port));
+    connection ??= cleanup.use(await HttpConnection.open(port));
     connection.write(formatRequest({ port, headers: { 'x-api-key': key } }));
     return await connection.readReply();
   };

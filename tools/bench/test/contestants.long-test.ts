@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Connection, formatRequest } from '../../../test/support/clients/http.ts';
+import { formatRequest, HttpConnection } from '../../../test/support/clients/http.ts';
 import { createCertificates } from '../../../test/support/inputs/certificates.ts';
 import {
   API_REQUEST,
@@ -61,7 +61,7 @@ async function accessLogOf(start: StartProxy): Promise<object[]> {
     accessLog: true,
   });
 
-  await using connection = await Connection.open(proxy.port);
+  await using connection = await HttpConnection.open(proxy.port);
   for (const request of REQUESTS) {
     connection.write(request);
     assert.equal((await connection.readReply()).status, 200);
@@ -166,7 +166,7 @@ async function assertReadmeLimits(start: StartProxy): Promise<void> {
   await using cleanup = new AsyncDisposableStack();
   const setting = { redisPort: redis.port, counters: 'redis', limit: 0, twoLimits: true } as const;
   const { port } = await startWithUpstream(cleanup, start, setting);
-  await using connection = await Connection.open(port);
+  await using connection = await HttpConnection.open(port);
   const assertLimit = async (limit: number, address: string, keyOf: (i: number) => string) => {
     // Time passes during the test, so a proxy may allow more than the limit.
     for (let i = 0; i < 2 * limit; i++) {

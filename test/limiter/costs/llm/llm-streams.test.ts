@@ -5,8 +5,8 @@ import { after, before, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import type { Reply, Upstream } from '../../../support/clients/http.ts';
 import {
-  Connection,
   formatRequest,
+  HttpConnection,
   request,
   startUpstream,
 } from '../../../support/clients/http.ts';
@@ -105,7 +105,7 @@ describe('LLM streams', { concurrency: true }, () => {
     );
     await charges('plain', 84);
     // Both use the same connection to the upstream.
-    await using client = await Connection.open(app.port);
+    await using client = await HttpConnection.open(app.port);
     for (let i = 1; i <= 2; i++) {
       client.write(formatRequest(message('plain', { seed: i })));
       assert.equal((await client.readReply('POST')).text(), WORDS + DONE);

@@ -5,8 +5,8 @@ import { connect, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
 import { describe, it } from 'node:test';
 import {
-  Connection,
   formatRequest,
+  HttpConnection,
   request,
   startUpstream,
 } from '../../../support/clients/http.ts';
@@ -65,7 +65,7 @@ async function statusesUntil(
   gateway: RunningApp,
   enough: () => boolean | Promise<boolean>,
 ): Promise<Set<number>> {
-  await using connection = await Connection.open(gateway.port);
+  await using connection = await HttpConnection.open(gateway.port);
   const statuses = new Set<number>();
   await eventually('the condition is met', async () => {
     connection.write(formatRequest({ port: gateway.port }));

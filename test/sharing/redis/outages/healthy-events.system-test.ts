@@ -6,8 +6,8 @@ import { hashSlot } from '../../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../../src/redis/redis-keys.ts';
 import type { Upstream } from '../../../support/clients/http.ts';
 import {
-  Connection,
   formatRequest,
+  HttpConnection,
   request,
   startUpstream,
 } from '../../../support/clients/http.ts';
@@ -70,7 +70,7 @@ async function hasCompleteUsage({ adminPort }: RunningApp, units: number): Promi
 
 /** Starts a request that holds a permit until the result is disposed of. */
 async function holdPermit({ port }: RunningApp, upstream: Upstream): Promise<AsyncDisposable> {
-  const connection = await Connection.open(port);
+  const connection = await HttpConnection.open(port);
   connection.write(formatRequest({ port, path: '/report', headers: { 'x-api-key': 'a' } }));
   await eventually('the request is running', () => upstream.requests === 1);
   return connection;
