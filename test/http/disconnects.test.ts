@@ -6,13 +6,8 @@ import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
-import {
-  DENIED,
-  limitSet,
-  startProxy,
-  startRawUpstream,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { startProxy, startRawUpstream, startUpstream } from '../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';
 

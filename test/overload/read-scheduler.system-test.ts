@@ -25,12 +25,8 @@ import {
   uint32,
 } from '../support/clients/raw-http2.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import {
-  DENIED,
-  limitSet,
-  startProxy,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 

@@ -23,7 +23,8 @@ import { FRAMES, frame, GET, headers, PREFACE } from '../support/clients/raw-htt
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { tlsWith } from '../support/inputs/listener-tls.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { DENIED, limitSet, startProxy } from '../support/instances/proxy.ts';
+import { startProxy } from '../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';

@@ -43,8 +43,9 @@ import {
 } from '../support/clients/raw-http2.ts';
 import { startInstance } from '../support/conformance/transport.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { limitSet, respondWith, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import { respondWith, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
 import { network } from '../support/peers/networks.ts';
+import { limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const PING = frame(FRAMES.ping, 0, 0, '12345678');

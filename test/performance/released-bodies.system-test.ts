@@ -15,12 +15,8 @@ import { openSession } from '../support/clients/node-http2.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { startApp } from '../support/instances/app.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
-import {
-  limitSet,
-  noLimits,
-  startProxy,
-  startRawUpstream,
-} from '../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import { limitSet, noLimits } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 

@@ -11,7 +11,8 @@ import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { rawRequest } from '../support/clients/raw-http.ts';
 import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { DENIED, limitSet, startProxy } from '../support/instances/proxy.ts';
+import { startProxy } from '../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const GRPC = 'application/grpc';

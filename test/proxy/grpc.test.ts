@@ -10,8 +10,9 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { EchoService } from '../support/clients/grpc.ts';
 import { EchoClient, startGrpcServer } from '../support/clients/grpc.ts';
 import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { DENIED, limitSet, startProxy } from '../support/instances/proxy.ts';
+import { startProxy } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 interface Setup {

@@ -13,19 +13,12 @@ import { Router } from '../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { normalizePath } from '../../src/request/normalize-path.ts';
 import { rawRequest } from '../support/clients/raw-http.ts';
+import { original } from '../support/inputs/original-request.ts';
 import { LOGIN_SPELLINGS } from '../support/inputs/path-spellings.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
 import type { Echoed } from '../support/instances/proxy.ts';
-import {
-  DENIED,
-  echo,
-  limitSet,
-  noLimits,
-  original,
-  route,
-  startProxy,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { echo, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { DENIED, limitSet, noLimits } from '../support/stand-ins/limit-set.ts';
 
 /**
  * A login with an exhausted limit, and a route for everything else. `counted` gets the paths that

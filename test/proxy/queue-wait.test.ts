@@ -9,7 +9,8 @@ import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { DecideOptions, LimitSet, Waiting } from '../../src/limiter/limit-set.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { isWhole, RawClient } from '../support/clients/raw-http.ts';
-import { noLimits, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { noLimits } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 /** Starts a proxy whose requests wait until `allow` is called. */

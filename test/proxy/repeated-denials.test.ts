@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { quotaExceeded } from '../../src/limiter/responses/problem.ts';
 import { rawRequest, values } from '../support/clients/raw-http.ts';
-import { DENIED, limitSet, startProxy } from '../support/instances/proxy.ts';
+import { startProxy } from '../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 
 function requestWith(fields = '', start = 'GET / HTTP/1.1'): string {
   return `${start}\r\nHost: h\r\n${fields}\r\n`;

@@ -13,13 +13,12 @@ import { openSession } from '../support/clients/node-http2.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
 import {
-  DENIED,
   echo,
-  limitSet,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 

@@ -10,9 +10,10 @@ import { Router } from '../../src/proxy/router.ts';
 import { rawRequest, values } from '../support/clients/raw-http.ts';
 import type { CredentialKind, CredentialRequest } from '../support/inputs/credential-spellings.ts';
 import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/inputs/credential-spellings.ts';
+import { original } from '../support/inputs/original-request.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
 import type { Echoed } from '../support/instances/proxy.ts';
-import { echo, original, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { echo, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
 
 const KINDS = Object.keys(CREDENTIAL_SPELLINGS) as CredentialKind[];
 

@@ -4,8 +4,9 @@ import { test } from 'node:test';
 import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { rawRequest } from '../support/clients/raw-http.ts';
+import { original } from '../support/inputs/original-request.ts';
 import type { Echoed } from '../support/instances/proxy.ts';
-import { echo, original, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { echo, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
 
 /** Returns a path of exactly `length` characters, which repeats `piece` before its `end`. */
 function pathOf(length: number, piece: string, end = ''): string {

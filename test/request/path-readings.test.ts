@@ -16,8 +16,9 @@ import {
   firstReadingsOf,
   mayHideDotSegment,
 } from '../../src/request/path-readings.ts';
+import { original } from '../support/inputs/original-request.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { original, route } from '../support/instances/proxy.ts';
+import { route } from '../support/instances/proxy.ts';
 
 const PIECES = ['/', '%2F', '%5c', '.', '.a', '.php', '.PHP', ';', 'a', '%C3%89'];
 const MAX_PIECES = 10;

@@ -8,16 +8,10 @@ import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Router } from '../../../src/proxy/router.ts';
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
+import { original } from '../../support/inputs/original-request.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
-import {
-  DENIED,
-  echo,
-  limitSet,
-  original,
-  route,
-  startProxy,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { echo, route, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 
 const LLM_TOKENS = { input: 1, cachedInput: 1, output: 1, maxOutput: 4_096 };
 

@@ -23,13 +23,8 @@ import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts'
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import {
-  failOnBug,
-  respondWith,
-  SERVER,
-  startRawUpstream,
-  UPSTREAM,
-} from '../../support/instances/proxy.ts';
+import { respondWith, SERVER, startRawUpstream, UPSTREAM } from '../../support/instances/proxy.ts';
+import { failOnBug } from '../../support/stand-ins/error-log.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

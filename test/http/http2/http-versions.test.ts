@@ -15,7 +15,8 @@ import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.
 import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { echo, limitSet, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Outcome {

@@ -18,7 +18,8 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import { limitSet, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

@@ -8,7 +8,8 @@ import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { openPool, send } from '../../support/clients/http2-pool.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
-import { limitSet, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

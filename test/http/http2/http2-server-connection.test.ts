@@ -6,13 +6,8 @@ import { describe, test } from 'node:test';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { values } from '../../support/clients/raw-http.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import {
-  DENIED,
-  echo,
-  limitSet,
-  startProxy,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Response {

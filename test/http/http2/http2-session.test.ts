@@ -3,7 +3,8 @@ import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
-import { DENIED, limitSet, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 describe('an HTTP/2 session', { concurrency: true }, () => {

@@ -11,7 +11,8 @@ import { CONNECTION_WINDOW } from '../../../src/http/http2/multiplexer.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
 import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { limitSet, startProxy } from '../../support/instances/proxy.ts';
+import { startProxy } from '../../support/instances/proxy.ts';
+import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const GRPC = 'application/grpc';

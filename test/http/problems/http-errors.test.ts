@@ -2,13 +2,8 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
-import {
-  DENIED,
-  limitSet,
-  respondWith,
-  startProxy,
-  startRawUpstream,
-} from '../../support/instances/proxy.ts';
+import { respondWith, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 
 const get = (...fields: readonly string[]): string =>
   `GET / HTTP/1.1\r\nHost: h\r\n${fields.map((field) => `${field}\r\n`).join('')}\r\n`;

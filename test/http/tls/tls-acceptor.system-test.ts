@@ -24,13 +24,13 @@ import { tlsWith } from '../../support/inputs/listener-tls.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
   echo,
-  limitSet,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { requireServer } from '../../support/servers/servers.ts';
+import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { brotliCompressSync, createGzip, deflateSync, gzipSync, zstdCompressSync } from 'node:zlib';
 import { ResponseFields } from '../../../src/limiter/costs/response-fields.ts';
-import { failOnBug } from '../../support/instances/proxy.ts';
+import { failOnBug } from '../../support/stand-ins/error-log.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const PATHS = ['usage.output_tokens', 'message.usage.input_tokens', 'cost'];

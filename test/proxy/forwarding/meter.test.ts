@@ -9,12 +9,12 @@ import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import {
   echo,
-  limitSet,
   respondWith,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
+import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** A decision whose meter changes the response to upper case, and the events that it got. */

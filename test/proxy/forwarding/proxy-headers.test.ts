@@ -4,16 +4,14 @@ import { describe, test } from 'node:test';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import type { Echoed } from '../../support/instances/proxy.ts';
 import {
-  DENIED,
   echo,
-  limitSet,
-  noLimits,
   respondWith,
   route,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
+import { DENIED, limitSet, noLimits } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 describe('edge cases of HTTP', () => {

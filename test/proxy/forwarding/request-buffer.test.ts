@@ -14,7 +14,8 @@ import {
   values,
 } from '../../support/clients/raw-http.ts';
 import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { echo, noLimits, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { noLimits } from '../../support/stand-ins/limit-set.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const MAX_BYTES = 2_000_000;

@@ -11,13 +11,12 @@ import { Tunnel } from '../../../src/proxy/forwarding/tunnel.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import type { Echoed } from '../../support/instances/proxy.ts';
 import {
-  DENIED,
   echo,
-  limitSet,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

@@ -20,7 +20,8 @@ import { destroySession, openSession } from '../../support/clients/node-http2.ts
 import { RawClient } from '../../support/clients/raw-http.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import { limitSet, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';

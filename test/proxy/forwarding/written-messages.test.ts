@@ -25,7 +25,8 @@ import {
   RawHttp2Client,
 } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { DENIED, limitSet, route, startProxy } from '../../support/instances/proxy.ts';
+import { route, startProxy } from '../../support/instances/proxy.ts';
+import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 type Version = 'HTTP/1.1' | 'HTTP/2';

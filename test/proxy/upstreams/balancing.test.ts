@@ -13,12 +13,12 @@ import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import {
-  failOnBug,
   SERVER,
   startProxy,
   startUpstream,
   UPSTREAM,
 } from '../../support/instances/proxy.ts';
+import { failOnBug } from '../../support/stand-ins/error-log.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

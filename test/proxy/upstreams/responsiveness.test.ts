@@ -11,12 +11,12 @@ import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import {
-  noLimits,
   route,
   startProxy,
   startUpstream,
   UPSTREAM,
 } from '../../support/instances/proxy.ts';
+import { noLimits } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

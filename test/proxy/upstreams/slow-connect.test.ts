@@ -23,12 +23,12 @@ import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { send } from '../../support/clients/http2-pool.ts';
 import {
   echo,
-  failOnBug,
   SERVER,
   startRawUpstream,
   startUpstream,
   UPSTREAM,
 } from '../../support/instances/proxy.ts';
+import { failOnBug } from '../../support/stand-ins/error-log.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const CONNECT_MS = 400;

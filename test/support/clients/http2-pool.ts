@@ -9,7 +9,8 @@ import type {
 } from '../../../src/http/upstream-client.ts';
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
-import { failOnBug, SERVER, UPSTREAM } from '../instances/proxy.ts';
+import { SERVER, UPSTREAM } from '../instances/proxy.ts';
+import { failOnBug } from '../stand-ins/error-log.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 
 /** Returns a pool with one connection. Unlike a gateway, it shows failures that are retried. */

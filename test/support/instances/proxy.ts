@@ -16,20 +16,14 @@ import type { ListenerTls, ServerConfig, UpstreamConfig } from '../../../src/con
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
 import { serverSettings } from '../../../src/config/schema/server.ts';
 import { upstreamSettings } from '../../../src/config/schema/upstreams.ts';
-import { ANONYMOUS } from '../../../src/customers/callers.ts';
-import { LimitComposition } from '../../../src/limiter/compiling/limit-composition.ts';
-import type { RequestDecision, Stopped } from '../../../src/limiter/deciding/request-decision.ts';
-import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import type { LimitSet } from '../../../src/limiter/limit-set.ts';
 import type { MemoryGauge } from '../../../src/overload/memory-gauge.ts';
 import { Gateway } from '../../../src/proxy/gateway.ts';
 import type { Route } from '../../../src/proxy/router.ts';
 import type { ProxySnapshot } from '../../../src/proxy/routing-snapshot.ts';
-import type { LimitedRequest } from '../../../src/request/limited-request.ts';
-import type { DescribedRequest } from '../../../src/request/normalized-request.ts';
-import { fieldsOf } from '../../../src/request/normalized-request.ts';
 import { trusting } from '../inputs/address-files.ts';
 import { errorLogOf } from '../stand-ins/error-log.ts';
+import { noLimits } from '../stand-ins/limit-set.ts';
 import { eventually } from '../time/eventually.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 
@@ -49,50 +43,6 @@ export const UPSTREAM = {
   timeoutMs: 30_000,
   connectTimeoutMs: PATIENCE_MS,
   bodyTimeoutMs: 30_000,
-};
-
-/** The error log for connections without a gateway. It lets a bug fail the test. */
-export const failOnBug = new ErrorLog(
-  systemClock,
-  {
-    ...silentLogger,
-    error: (fields) => assert.fail(JSON.stringify(fields)),
-  },
-  () => {},
-);
-
-/** A limiter that returns the decisions of `decide`. */
-export function limitSet(
-  decide: (facts: LimitedRequest) => RequestDecision | Promise<RequestDecision>,
-): LimitSet {
-  return {
-    names: ['test'],
-    credentials: undefined,
-    mayWait: false,
-    decide,
-    bodyOf() {
-      return this.body;
-    },
-    composition: new LimitComposition([]),
-    recompose() {
-      return this;
-    },
-    explain: () => [],
-    identify: () => ANONYMOUS,
-    deniesWithoutBody: async () => undefined,
-    chargeAddress: async (refused) => refused,
-    quota: async () => ({ status: 200, detail: '', body: '' }),
-  };
-}
-
-export const noLimits = limitSet(() => UNLIMITED);
-
-export const DENIED: Stopped = {
-  kind: 'stop',
-  response: { status: 429, detail: 'Over the limit.', body: '{"title":"over the limit"}' },
-  headers: ['RateLimit', '"test";a=0;w=60', 'Retry-After', '60'],
-  denied: ['test'],
-  shadowDenied: [],
 };
 
 export function route(
@@ -289,20 +239,4 @@ async function listening(server: Server | NetServer): Promise<void> {
 
 function originOf(server: Server | NetServer): string {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-}
-
-/** A request that another proxy has received. */
-export function original({
-  host = 'h',
-  headers = {},
-  uri = '/',
-  method = 'GET',
-}: {
-  host?: string;
-  headers?: Parameters<typeof fieldsOf>[0];
-  uri?: string;
-  method?: string;
-} = {}): DescribedRequest {
-  const fields = fieldsOf({ ...headers, host: host === '' ? undefined : host });
-  return { method, target: uri, fields, peer: '192.0.2.1' };
 }

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { LlmResponse } from '../../../../src/limiter/costs/llm/llm-response.ts';
 import type { Tokens } from '../../../../src/limiter/costs/llm/tokens.ts';
-import { failOnBug } from '../../../support/instances/proxy.ts';
+import { failOnBug } from '../../../support/stand-ins/error-log.ts';
 
 const json = JSON.stringify;
 const events = (...all: object[]): string => all.map((one) => `data: ${json(one)}\n\n`).join('');
