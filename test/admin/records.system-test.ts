@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../support/clients/http.ts';
-import { startUpstream } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';

@@ -18,12 +18,13 @@ import { loadConfigFile } from '../../src/config/load-config.ts';
 import type { ReplayResult } from '../../src/extensions/replay/replay.ts';
 import { replay } from '../../src/extensions/replay/replay.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { requireServer } from '../support/servers/servers.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
 

@@ -7,8 +7,7 @@ import { stripVTControlCharacters } from 'node:util';
 import { printable } from '../../src/base/text/printable.ts';
 import { topLines } from '../../src/cli/top-table.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import type { Upstream } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
@@ -18,6 +17,8 @@ import { spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 

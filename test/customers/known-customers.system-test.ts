@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:http2';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 type Fields = Record<string, string>;

@@ -1,9 +1,10 @@
 /** How a running gateway recognizes a client, and applies the record of that client. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { ForwardAuthApp } from '../support/instances/app.ts';
 import { startAppWithForwardAuth } from '../support/instances/app.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 describe('a client', () => {
   let upstream: Awaited<ReturnType<typeof startUpstream>>;

@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { Reply } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { readRecipe, readSections } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const PAGES = ['docs/reference/customers.md', 'docs/reference/keys.md'];
 

@@ -2,12 +2,13 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { readPage } from '../support/docs/markdown.ts';
 import { startEnvoy } from '../support/servers/envoy.ts';
 import { SLUICE, startRateLimitService } from '../support/servers/rate-limit-service.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { requireServer } from '../support/servers/servers.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 
 const GUIDE = readPage('docs/guides/compare-with-envoys-rate-limit-service.md');

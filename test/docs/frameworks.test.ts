@@ -11,8 +11,8 @@ import { describe, it } from 'node:test';
 import { compileFunction } from 'node:vm';
 import { createLimiter } from '../../src/library/index.ts';
 import type { LimiterOptions } from '../../src/library/types/index.d.ts';
-import { startUpstream } from '../support/clients/http.ts';
 import { readPage } from '../support/docs/markdown.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const GUIDE = readPage('docs/guides/nestjs-nextjs-koa.md');
 

@@ -9,9 +9,10 @@ import { Redis } from 'ioredis';
 import { createLimiter } from '../../src/library/index.ts';
 import { readOptions } from '../../src/library/options.ts';
 import type { Limiter, LimiterOptions } from '../../src/library/types/index.d.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { ROOT, readPage, readRecipe } from '../support/docs/markdown.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 /** An application that does nothing. */
 const app = { use: () => app, get: () => app, post: () => app, listen: () => app };

@@ -3,14 +3,15 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { readRecipe } from '../support/docs/markdown.ts';
 import type { ForwardAuthApp } from '../support/instances/app.ts';
 import { startAppWithForwardAuth } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Nginx } from '../support/servers/nginx.ts';
 import { startNginx } from '../support/servers/nginx.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const GUIDE = 'docs/guides/keep-your-proxy.md';
 

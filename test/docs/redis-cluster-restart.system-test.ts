@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
-import { startUpstream } from '../support/clients/http.ts';
 import { readRecipe } from '../support/docs/markdown.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
@@ -15,6 +14,7 @@ import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { redisCli } from '../support/servers/redis-cli.ts';
 import { requireServer } from '../support/servers/servers.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
 

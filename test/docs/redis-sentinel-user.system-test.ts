@@ -4,11 +4,12 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { readAclRule } from '../support/docs/redis-acl-rule.ts';
 import { startApp } from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const rule = readAclRule('sentinel');

@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parse } from 'yaml';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { readPage } from '../support/docs/markdown.ts';
 import { startApp } from '../support/instances/app.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const ORIGIN = 'https://app.example.com';
 

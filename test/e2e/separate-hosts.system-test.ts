@@ -7,7 +7,6 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { startUpstream } from '../support/clients/http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
@@ -17,6 +16,7 @@ import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startEtcd } from '../support/servers/etcd.ts';
 import { startReadyServer } from '../support/servers/ready-server.ts';
 import { requireServer } from '../support/servers/servers.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
 

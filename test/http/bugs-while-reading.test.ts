@@ -6,7 +6,8 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { OpenConnection } from '../../src/overload/connection-limits.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { get, RawHttp2Client } from '../support/clients/raw-http2.ts';
-import { echo, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { echo } from '../support/stand-ins/upstream.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 

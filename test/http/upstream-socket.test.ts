@@ -9,9 +9,10 @@ import { systemClock } from '../../src/base/clock.ts';
 import type { SocketError } from '../../src/http/upstream-socket.ts';
 import { openSocket, originOf } from '../../src/http/upstream-socket.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { echo, startUpstream } from '../support/instances/proxy.ts';
+import { startUpstream } from '../support/instances/proxy.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
 import { failOnBug } from '../support/stand-ins/error-log.ts';
+import { echo } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const CONNECT_TIMEOUT_MS = 20;

@@ -4,7 +4,8 @@ import { describe, it } from 'node:test';
 import type { Decision } from '../../src/sharing/strategy.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { bench, concurrency, facts, field, limit } from '../support/instances/limiter.ts';
-import { echo, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { echo } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const per = (count: number, windowMs = 60_000): { count: number; windowMs: number } => ({

@@ -7,11 +7,12 @@ import { Router } from '../../src/proxy/router.ts';
 import { JsonFields } from '../../src/request/body/json-fields.ts';
 import { KeyReader } from '../../src/request/keys/key.ts';
 import type { RequestOptions } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import type { ForwardAuthApp } from '../support/instances/app.ts';
 import { startAppWithForwardAuth } from '../support/instances/app.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const PATH = '/v1/chat/completions';
 const USER = { key: 'body:username', rate: '100/1h' };

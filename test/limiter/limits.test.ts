@@ -1,12 +1,14 @@
 /** The settings of a limit, as clients see their effects. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Reply, Upstream } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import type { Reply } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 
 const LIMITS = {

@@ -1,9 +1,10 @@
 /** The access log names the real cause of each 503 with which the limiter turns a request away. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 /** Sends two requests to a route, and returns the first line of the log with the status 503. */

@@ -16,13 +16,14 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import type { RequestOptions } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { MAIN_FILE, startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRawUpstream } from '../support/instances/proxy.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const SMALL_PADDING = 'x'.repeat(20);

@@ -20,13 +20,14 @@ import { EventEmitter, once } from 'node:events';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import manifest from '../../package.json' with { type: 'json' };
-import { HttpConnection, startUpstream } from '../support/clients/http.ts';
+import { HttpConnection } from '../support/clients/http.ts';
 import type { RequestShape } from '../support/inputs/request-shapes.ts';
 import { BROWSER_REQUEST, formatTemplate, TINY_REQUEST } from '../support/inputs/request-shapes.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import type { Cost } from './cost-probe.ts';
 import { readmeConfig } from './readme-config.ts';
 

@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { startApp } from '../support/instances/app.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const MEBIBYTE = 1_048_576;
 const SMALL_BYTES = 100;

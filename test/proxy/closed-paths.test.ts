@@ -1,8 +1,9 @@
 /** A `deny` on a directory refuses what some server finds in it, and nothing next to it. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { startApp } from '../support/instances/app.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const DIRECTORY = { path: '/admin/*' };
 const OTHERS = { upstream: 'app' };

@@ -1,8 +1,9 @@
 /** The upstream gets `%2E` and `%7E` as they were received, unless that could evade a limit. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { startApp } from '../support/instances/app.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const UNCHANGED = [
   '/users/ann%2Elee',

@@ -7,7 +7,6 @@ import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
 import {
-  echo,
   respondWith,
   route,
   startProxy,
@@ -15,6 +14,7 @@ import {
   startUpstream,
 } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
+import { echo } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';

@@ -5,12 +5,13 @@ import type { IncomingMessage } from 'node:http';
 import { createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
-import type { Upstream } from '../support/clients/http.ts';
-import { formatRequest, HttpConnection, request, startUpstream } from '../support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const QUOTA = 'https://iana.org/assignments/http-problem-types#quota-exceeded';

@@ -1,10 +1,11 @@
 /** What becomes of the Location header of an upstream, through a whole instance. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 describe('the Location of an upstream', () => {
   let upstream: Upstream;

@@ -16,9 +16,10 @@ import { rawRequest } from '../support/clients/raw-http.ts';
 import { original } from '../support/inputs/original-request.ts';
 import { LOGIN_SPELLINGS } from '../support/inputs/path-spellings.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
-import type { Echoed } from '../support/instances/proxy.ts';
-import { echo, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxy, startUpstream } from '../support/instances/proxy.ts';
 import { DENIED, limitSet, noLimits } from '../support/stand-ins/limit-set.ts';
+import type { Echoed } from '../support/stand-ins/upstream.ts';
+import { echo } from '../support/stand-ins/upstream.ts';
 
 /**
  * A login with an exhausted limit, and a route for everything else. `counted` gets the paths that

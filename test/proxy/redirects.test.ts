@@ -1,8 +1,9 @@
 /** A redirect to another spelling of its own path neither loops nor hides a limit. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { startApp } from '../support/instances/app.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const OTHERS = { upstream: 'app' };
 const MAX_STEPS = 4;

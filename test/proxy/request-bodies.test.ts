@@ -11,14 +11,15 @@ import { JsonFields } from '../../src/request/body/json-fields.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
-import type { Echoed, GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
+import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
 import {
-  echo,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
+import type { Echoed } from '../support/stand-ins/upstream.ts';
+import { echo } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 

@@ -9,10 +9,11 @@ import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { targetPath } from '../../src/proxy/target-path.ts';
 import { fieldsOf, normalizeDescribed } from '../../src/request/normalized-request.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { startApp } from '../support/instances/app.ts';
 import { bench } from '../support/instances/limiter.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 interface Written {
   readonly hosts: readonly string[] | undefined;

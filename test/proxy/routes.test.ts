@@ -5,11 +5,13 @@
 import assert from 'node:assert/strict';
 import type { IncomingHttpHeaders } from 'node:http';
 import { after, before, describe, it } from 'node:test';
-import type { Reply, RequestOptions, Upstream } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import type { Reply, RequestOptions } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 interface Received {

@@ -12,8 +12,9 @@ import type { CredentialKind, CredentialRequest } from '../support/inputs/creden
 import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/inputs/credential-spellings.ts';
 import { original } from '../support/inputs/original-request.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
-import type { Echoed } from '../support/instances/proxy.ts';
-import { echo, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import type { Echoed } from '../support/stand-ins/upstream.ts';
+import { echo } from '../support/stand-ins/upstream.ts';
 
 const KINDS = Object.keys(CREDENTIAL_SPELLINGS) as CredentialKind[];
 

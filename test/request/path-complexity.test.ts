@@ -5,8 +5,9 @@ import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.t
 import { Router } from '../../src/proxy/router.ts';
 import { rawRequest } from '../support/clients/raw-http.ts';
 import { original } from '../support/inputs/original-request.ts';
-import type { Echoed } from '../support/instances/proxy.ts';
-import { echo, route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import type { Echoed } from '../support/stand-ins/upstream.ts';
+import { echo } from '../support/stand-ins/upstream.ts';
 
 /** Returns a path of exactly `length` characters, which repeats `piece` before its `end`. */
 function pathOf(length: number, piece: string, end = ''): string {

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { createLimiter } from '../../src/library/index.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { startApp } from '../support/instances/app.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import '../support/inputs/random-runs.ts';
 
 async function start(path: string, limit: object, paths = 'loose') {

@@ -5,10 +5,11 @@ import { createRequire } from 'node:module';
 import { before, describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 /** Express has no types. */
 const express = createRequire(import.meta.url)('express');

@@ -8,8 +8,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent } from 'undici';
-import type { Upstream } from '../support/clients/http.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startApp } from '../support/instances/app.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
@@ -17,6 +16,8 @@ import { metric } from '../support/instances/metrics.ts';
 import { ask } from '../support/instances/redis-fleet.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 

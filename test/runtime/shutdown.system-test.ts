@@ -5,14 +5,15 @@
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../support/clients/http.ts';
-import { formatRequest, HttpConnection, request, startUpstream } from '../support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../support/clients/http.ts';
 import { startApp } from '../support/instances/app.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import { readableLine } from '../../src/telemetry/readable-line.ts';
-import { request, startUpstream } from '../support/clients/http.ts';
+import { request } from '../support/clients/http.ts';
 import { readRecipe } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
@@ -15,6 +15,7 @@ import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { requireServer } from '../support/servers/servers.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 

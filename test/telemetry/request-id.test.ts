@@ -1,10 +1,12 @@
 /** The upstream, the client and the access log get the same ID of a request. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { Reply, Upstream } from '../support/clients/http.ts';
-import { HttpConnection, request, startUpstream } from '../support/clients/http.ts';
+import type { Reply } from '../support/clients/http.ts';
+import { HttpConnection, request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startApp } from '../support/instances/app.ts';
+import type { Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const UUID = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;

@@ -1,7 +1,6 @@
 /** Starts the servers of the demo on 127.0.0.1, and leaves out those that are not installed. */
 import { fileURLToPath } from 'node:url';
 import type { Snapshot } from '../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
-import { startUpstream } from '../../test/support/clients/http.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
 import { startGateway } from '../../test/support/instances/gateway-process.ts';
 import { metric } from '../../test/support/instances/metrics.ts';
@@ -11,6 +10,7 @@ import type { Prometheus } from '../../test/support/servers/prometheus.ts';
 import { startPrometheus } from '../../test/support/servers/prometheus.ts';
 import type { ServerName } from '../../test/support/servers/servers.ts';
 import { missingServers } from '../../test/support/servers/servers.ts';
+import { startUpstream } from '../../test/support/stand-ins/upstream.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
 import { CUSTOMERS, GREEDY_CLIENT, SECOND_CLIENT } from './clients.ts';
 import { DecisionTimes } from './decision-times.ts';

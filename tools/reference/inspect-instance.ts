@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { text } from 'node:stream/consumers';
-import { startUpstream } from '../../test/support/clients/http.ts';
 import { createCertificates } from '../../test/support/inputs/certificates.ts';
 import { startApp } from '../../test/support/instances/app.ts';
 import { freePort } from '../../test/support/machine/free-port.ts';
+import { startUpstream } from '../../test/support/stand-ins/upstream.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
 import type { OpenApi } from './admin-route-table.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { IncomingHttpHeaders } from 'node:http';
 import { describe, it } from 'node:test';
 import type { Reply } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import {
   configOf,
   GUIDES,
@@ -14,6 +14,7 @@ import {
 import { readPage } from '../../support/docs/markdown.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 
 const GUIDE = GUIDES.provider;

@@ -6,7 +6,7 @@ import { json } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import OpenAI, { AuthenticationError, NotFoundError, RateLimitError } from 'openai';
 import { parse, stringify } from 'yaml';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import {
   configOf,
   GUIDES,
@@ -20,6 +20,7 @@ import type { TokenCounts } from '../../support/inputs/llm-formats.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 

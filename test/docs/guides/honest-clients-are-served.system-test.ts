@@ -7,11 +7,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
 import { openPage, startBrowser } from '../../support/clients/browser.ts';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readFinalFile } from '../../support/docs/guide.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 

@@ -1,10 +1,11 @@
 /** Runs each step of the guide to limits by API key. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readFinalFile } from '../../support/docs/guide.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
 import { startApp } from '../../support/instances/app.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const FIRST_FILE = readRecipe('1. Limit each API key', GUIDES.apiKey);
 

@@ -4,10 +4,11 @@ import { text } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { Reply } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readFinalFile, readStepsFrom } from '../../support/docs/guide.ts';
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import { startApp, startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const ATTACKER = '192.0.2.1';

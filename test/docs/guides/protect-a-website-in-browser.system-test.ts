@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { get } from 'node:http';
 import { it } from 'node:test';
-import { startUpstream } from '../../support/clients/http.ts';
 import { configOf, GUIDES } from '../../support/docs/guide.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
@@ -11,6 +10,7 @@ import { startApp } from '../../support/instances/app.ts';
 import { runSluice } from '../../support/instances/gateway-process.ts';
 import type { Nginx } from '../../support/servers/nginx.ts';
 import { startNginx } from '../../support/servers/nginx.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const GUIDE = GUIDES.website;
 const STEP = '1. Watch your traffic in shadow mode';

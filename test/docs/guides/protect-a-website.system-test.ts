@@ -5,13 +5,14 @@ import type { ServerResponse } from 'node:http';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readFinalFile, readStepsFrom } from '../../support/docs/guide.ts';
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import { runSluice } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const GUIDE = GUIDES.website;

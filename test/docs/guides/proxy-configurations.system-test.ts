@@ -8,13 +8,14 @@ import { after, before, describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { parse } from 'yaml';
 import type { Reply } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates, withFiles } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Received {

@@ -5,10 +5,10 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
-import { startUpstream } from '../../support/clients/http.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { requireServer } from '../../support/servers/servers.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const TITLE = 'Download the addresses of Cloudflare and search engines';
 const SCRIPT = readRecipe(TITLE, 'docs/guides/recipes.md', 'sh');

@@ -9,13 +9,15 @@ import { McpServer } from '@modelcontextprotocol/sdk/server/mcp.js';
 import { StreamableHTTPServerTransport } from '@modelcontextprotocol/sdk/server/streamableHttp.js';
 import type { Transport } from '@modelcontextprotocol/sdk/shared/transport.js';
 import OpenAI, { RateLimitError } from 'openai';
-import type { Reply, RequestOptions, Upstream } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import type { Reply, RequestOptions } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { configOf } from '../../support/docs/guide.ts';
 import { ROOT, readPage, readRecipe, readSections } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { startTokenServer } from '../../support/stand-ins/token-server.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const PAGE = readPage('docs/guides/recipes.md');
 const FIRST_FILE = PAGE.blocks[0]?.text ?? assert.fail('the page starts with a file');

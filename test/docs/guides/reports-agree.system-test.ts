@@ -8,13 +8,14 @@ import type { RequestListener } from 'node:http';
 import { it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { Reply } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, inMidMonth, readFinalFile } from '../../support/docs/guide.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { runSluice } from '../../support/instances/gateway-process.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 

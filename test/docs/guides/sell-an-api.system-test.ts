@@ -6,12 +6,7 @@ import { describe, it } from 'node:test';
 import OpenAI from 'openai';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { Reply } from '../../support/clients/http.ts';
-import {
-  formatRequest,
-  HttpConnection,
-  request,
-  startUpstream,
-} from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import {
   configOf,
   GUIDES,
@@ -24,6 +19,7 @@ import { LLM_FORMATS, totalOf } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 import { systemClockWith } from '../../support/time/system-clock-with.ts';

@@ -8,8 +8,6 @@ import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { WebSocket } from 'ws';
-import type { Handler } from '../../support/clients/http.ts';
-import { startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
@@ -17,6 +15,8 @@ import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
 import { requireServer } from '../../support/servers/servers.ts';
+import type { Handler } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 /**

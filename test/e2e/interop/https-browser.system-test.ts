@@ -5,12 +5,12 @@ import type { Browser, Page } from 'playwright-core';
 import { WebSocketServer } from 'ws';
 import type { BrowserPage } from '../../support/clients/browser.ts';
 import { openPage, startBrowser } from '../../support/clients/browser.ts';
-import type { Upstream } from '../../support/clients/http.ts';
-import { startUpstream } from '../../support/clients/http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const IMAGES = 150;
 const PAGE = [

@@ -4,9 +4,9 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:http';
 import { it } from 'node:test';
-import { startUpstream } from '../../support/clients/http.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { startHaproxy } from '../../support/servers/haproxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 it('clients behind HAProxy have their own limits, with both PROXY protocol versions', async () => {

@@ -2,8 +2,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Upstream } from '../../support/clients/http.ts';
-import { startUpstream } from '../../support/clients/http.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 export const MODEL = 'test-model';
 export const MIB = 1024 * 1024;

@@ -10,8 +10,9 @@ import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
 import { original } from '../../support/inputs/original-request.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
-import { echo, route, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { route, startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 
 const LLM_TOKENS = { input: 1, cachedInput: 1, output: 1, maxOutput: 4_096 };
 

@@ -5,8 +5,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type {
@@ -17,6 +16,8 @@ import type {
 import { peersOf, startPeerFleet, TOKEN } from '../../support/instances/peer-fleet.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { ENDLESS } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

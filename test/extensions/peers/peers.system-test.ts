@@ -6,8 +6,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { PEER_SHARINGS } from '../../../src/base/vocabulary/sharings.ts';
-import type { Upstream } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type {
   PeerFleet,
@@ -17,6 +16,8 @@ import type {
 import { peersOf, startPeerFleet, TOKEN } from '../../support/instances/peer-fleet.ts';
 import type { Etcd } from '../../support/servers/etcd.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 

@@ -3,10 +3,11 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type { PeerInstance } from '../../support/instances/peer-fleet.ts';
 import { callAdmin, startPeerFleet } from '../../support/instances/peer-fleet.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const OLD = 'the secret that has leaked';

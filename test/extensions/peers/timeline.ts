@@ -6,7 +6,6 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { startUpstream } from '../../support/clients/http.ts';
 import type {
   AllowedInWindow,
   Load,
@@ -23,6 +22,7 @@ import {
 } from '../../support/instances/peer-fleet.ts';
 import { noNetwork, startNetwork } from '../../support/machine/network.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const WINDOW_MS = 10_000;

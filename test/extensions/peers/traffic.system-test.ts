@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { sum } from '../../../src/admin/quantiles.ts';
 import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
-import { startUpstream } from '../../support/clients/http.ts';
 import type { PeerInstance } from '../../support/instances/peer-fleet.ts';
 import { callAdmin, startPeerFleet } from '../../support/instances/peer-fleet.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const LIMIT = 5;

@@ -7,13 +7,8 @@ import { once } from 'node:events';
 import type { IncomingHttpHeaders } from 'node:http';
 import { after, before, describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
-import type { Reply, RequestOptions, Upstream } from '../../support/clients/http.ts';
-import {
-  formatRequest,
-  HttpConnection,
-  request,
-  startUpstream,
-} from '../../support/clients/http.ts';
+import type { Reply, RequestOptions } from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
@@ -21,6 +16,8 @@ import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { Collector, ReceivedSpan } from '../../support/stand-ins/otlp-collector.ts';
 import { startCollector } from '../../support/stand-ins/otlp-collector.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 

@@ -10,9 +10,11 @@ import { parseProxyHeader } from '../../../src/http/connections/proxy-protocol.t
 import { openSession } from '../../support/clients/node-http2.ts';
 import { isWhole, parseResponse, RawClient, values } from '../../support/clients/raw-http.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
+import type { Echoed } from '../../support/stand-ins/upstream.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';

@@ -21,13 +21,13 @@ import {
 } from '../../support/clients/raw-http2.ts';
 import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
-  echo,
   route,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';

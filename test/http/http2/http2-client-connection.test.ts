@@ -20,11 +20,11 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import {
-  echo,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

@@ -5,9 +5,11 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { values } from '../../support/clients/raw-http.ts';
-import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
+import type { Echoed } from '../../support/stand-ins/upstream.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Response {

@@ -21,9 +21,8 @@ import { isWhole, RawClient, values } from '../../support/clients/raw-http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { tlsWith } from '../../support/inputs/listener-tls.ts';
-import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
-  echo,
   startProxy,
   startRawUpstream,
   startUpstream,
@@ -31,6 +30,8 @@ import {
 import { freePort } from '../../support/machine/free-port.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
+import type { Echoed } from '../../support/stand-ins/upstream.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

@@ -6,13 +6,15 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import fc from 'fast-check';
-import type { Fields, RequestOptions, Upstream } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import type { Fields, RequestOptions } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
 import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 type Sent = Omit<RequestOptions, 'port'>;
 

@@ -13,8 +13,9 @@ import { normalizeDescribed } from '../../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../../src/request/trusted-proxies.ts';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
 import { API_KEY, bench, facts, limit } from '../../support/instances/limiter.ts';
-import type { Echoed } from '../../support/instances/proxy.ts';
-import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { Echoed } from '../../support/stand-ins/upstream.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 
 type Patterns = Readonly<Record<string, readonly string[]>>;
 type Maps = Patterns | readonly Patterns[];

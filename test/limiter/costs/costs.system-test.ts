@@ -7,7 +7,6 @@ import { after, before, beforeEach, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { seededRandom } from '../../../src/base/random.ts';
-import { startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
@@ -16,6 +15,7 @@ import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { TokenServer } from '../../support/stand-ins/token-server.ts';
 import { realLengths, startTokenServer } from '../../support/stand-ins/token-server.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 type Instance = Pick<Gateway, 'url' | 'adminUrl'>;

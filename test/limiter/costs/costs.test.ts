@@ -5,14 +5,10 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
-import {
-  formatRequest,
-  HttpConnection,
-  request,
-  startUpstream,
-} from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const LIMITS = {

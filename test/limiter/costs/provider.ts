@@ -6,10 +6,10 @@
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { json } from 'node:stream/consumers';
-import type { Upstream } from '../../support/clients/http.ts';
-import { startUpstream } from '../../support/clients/http.ts';
 import type { TokenCounts } from '../../support/inputs/llm-formats.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import type { Call } from './history.ts';
 
 export const CALL_HEADER = 'x-call';

@@ -4,10 +4,10 @@ import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
-import type { Upstream } from '../../support/clients/http.ts';
-import { startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 /**
  * Calls the API with a header that needs a preflight; each call has a URL of its own, so that no

@@ -11,12 +11,13 @@ import { LimitQueues } from '../../../src/limiter/waiting/limit-queues.ts';
 import { QueueWait } from '../../../src/proxy/queue-wait.ts';
 import { Attempts } from '../../../src/proxy/upstreams/attempts.ts';
 import type { RequestOptions } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
 import { logLines, startAppWithForwardAuth } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const PERMIT = { key: 'global', algorithm: 'concurrency', max: 1 };

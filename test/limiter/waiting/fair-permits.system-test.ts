@@ -9,15 +9,11 @@ import { buffer } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import type { RequestOptions } from '../../support/clients/http.ts';
-import {
-  formatRequest,
-  HttpConnection,
-  request,
-  startUpstream,
-} from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 

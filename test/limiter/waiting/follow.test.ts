@@ -1,9 +1,11 @@
 /** `follow`: what the 429 of an upstream does to its client, and to later requests. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { Handler, Reply } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import type { Reply } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
+import type { Handler } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** Responds with 429 if the request has a query, whose parameters are `body` and headers. */

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
-import type { Echoed } from '../../support/instances/proxy.ts';
-import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { Echoed } from '../../support/stand-ins/upstream.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 
 function requestWith(...fields: string[]): string {
   return ['GET / HTTP/1.1', 'Host: h', ...fields, '', ''].join('\r\n');

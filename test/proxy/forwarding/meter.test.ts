@@ -8,13 +8,13 @@ import type { Meter, RequestDecision } from '../../../src/limiter/deciding/reque
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import {
-  echo,
   respondWith,
   startProxy,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** A decision whose meter changes the response to upper case, and the events that it got. */

@@ -2,9 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import type { Echoed } from '../../support/instances/proxy.ts';
 import {
-  echo,
   respondWith,
   route,
   startProxy,
@@ -12,6 +10,8 @@ import {
   startUpstream,
 } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet, noLimits } from '../../support/stand-ins/limit-set.ts';
+import type { Echoed } from '../../support/stand-ins/upstream.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 describe('edge cases of HTTP', () => {

@@ -13,9 +13,11 @@ import {
   rawRequest,
   values,
 } from '../../support/clients/raw-http.ts';
-import type { Echoed, GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { echo, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { noLimits } from '../../support/stand-ins/limit-set.ts';
+import type { Echoed } from '../../support/stand-ins/upstream.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const MAX_BYTES = 2_000_000;

@@ -22,13 +22,13 @@ import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { send } from '../../support/clients/http2-pool.ts';
 import {
-  echo,
   SERVER,
   startRawUpstream,
   startUpstream,
   UPSTREAM,
 } from '../../support/instances/proxy.ts';
 import { failOnBug } from '../../support/stand-ins/error-log.ts';
+import { echo } from '../../support/stand-ins/upstream.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const CONNECT_MS = 400;

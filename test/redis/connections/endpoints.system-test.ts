@@ -1,7 +1,7 @@
 /** Several shards behind `redis.url`, as with proxies and managed services. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
@@ -10,6 +10,7 @@ import { startRedisProxy } from '../../support/servers/envoy.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const QUOTA = 5;

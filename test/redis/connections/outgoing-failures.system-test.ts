@@ -10,7 +10,7 @@ import { createServer as createHttp2Server } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { after, describe, it } from 'node:test';
 import { setDefaultCACertificates } from 'node:tls';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startApp } from '../../support/instances/app.ts';
@@ -23,6 +23,7 @@ import { startIssuer } from '../../support/stand-ins/issuer.ts';
 import { startCollector } from '../../support/stand-ins/otlp-collector.ts';
 import type { Fault, Step, TlsFront } from '../../support/stand-ins/tls-front.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const certificates = await createCertificates();

@@ -12,7 +12,7 @@ import { pipeline } from 'node:stream';
 import { after, before, describe, it } from 'node:test';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import type { CommandResult } from '../../support/instances/gateway-process.ts';
 import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
@@ -24,6 +24,7 @@ import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import type { RedisSentinel } from '../../support/servers/redis-sentinel.ts';
 import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 

@@ -1,8 +1,7 @@
 /** Instances that connect to Redis over TLS, with certificates of a private authority. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import type { Certificates, KeyPair } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
@@ -16,6 +15,8 @@ import { startSentinel } from '../../support/servers/redis-sentinel.ts';
 import { startRelay } from '../../support/stand-ins/relay.ts';
 import type { TlsFront } from '../../support/stand-ins/tls-front.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 

@@ -5,14 +5,14 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../../support/clients/http.ts';
-import { startUpstream } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type { Fleet } from '../../support/instances/redis-fleet.ts';
 import { count, startFleet } from '../../support/instances/redis-fleet.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { ENDLESS } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

@@ -1,12 +1,12 @@
 /** `lease: auto` through whole instances. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../../support/clients/http.ts';
-import { startUpstream } from '../../support/clients/http.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { count, startFleet } from '../../support/instances/redis-fleet.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { ENDLESS } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

@@ -1,10 +1,11 @@
 /** Requests in progress keep their permits when Redis loses its data. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { formatRequest, HttpConnection, startUpstream } from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection } from '../../support/clients/http.ts';
 import { startApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 

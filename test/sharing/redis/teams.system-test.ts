@@ -4,14 +4,15 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Upstream } from '../../support/clients/http.ts';
-import { request, startUpstream } from '../../support/clients/http.ts';
+import { request } from '../../support/clients/http.ts';
 import { readAclRule } from '../../support/docs/redis-acl-rule.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { ENDLESS } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 

@@ -1,9 +1,10 @@
 /** Sends requests that arrive together, and keeps the allowed ones in progress. */
 import type { ServerResponse } from 'node:http';
-import type { Upstream } from '../../support/clients/http.ts';
-import { formatRequest, HttpConnection, startUpstream } from '../../support/clients/http.ts';
+import { formatRequest, HttpConnection } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { ignoreRequestTimes } from '../../support/instances/ignore-request-times.ts';
+import type { Upstream } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 // A pause of the process must not spread a burst over several iterations of the event loop.
 ignoreRequestTimes();

@@ -1,10 +1,6 @@
-/**
- * An HTTP/1.1 client that sends and returns messages unmodified, and upstream servers for tests.
- */
+/** An HTTP/1.1 client that sends and returns messages unmodified. */
 import { once } from 'node:events';
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import { createServer } from 'node:http';
-import type { AddressInfo, Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { connect } from 'node:net';
 import { PATIENCE_MS } from '../time/patience.ts';
 
@@ -262,68 +258,6 @@ export class HttpConnection implements AsyncDisposable {
     this.#buffer = this.#buffer.subarray(count);
     return taken;
   }
-}
-
-export interface Upstream extends AsyncDisposable {
-  readonly port: number;
-  /** `http://127.0.0.1:PORT` */
-  readonly url: string;
-  readonly server: Server;
-  /** Number of requests so far. */
-  readonly requests: number;
-  /** Number of open connections. */
-  readonly connections: number;
-  close(): Promise<void>;
-}
-
-export type Handler = (request: IncomingMessage, response: ServerResponse) => void | Promise<void>;
-
-const ok: Handler = (_request, response) => void response.end('ok\n');
-
-/**
- * A node:http server on `fixedPort` of `host`, or on a free port. Responds with 200 `ok` by
- * default.
- */
-export async function startUpstream(
-  handler: Handler = ok,
-  host = '127.0.0.1',
-  fixedPort = 0,
-): Promise<Upstream> {
-  let requests = 0;
-  let connections = 0;
-  const server = createServer({ keepAliveTimeout: 60_000 }, (message, response) => {
-    requests++;
-    void (async () => handler(message, response))().catch((error: unknown) =>
-      response.destroy(error as Error),
-    );
-  });
-  server.on('connection', (socket: Socket) => {
-    connections++;
-    socket.on('close', () => connections--);
-  });
-  server.listen(fixedPort, host);
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  const close = async (): Promise<void> => {
-    if (!server.listening) return;
-    const closed = once(server, 'close');
-    server.close();
-    server.closeAllConnections();
-    await closed;
-  };
-  return {
-    port,
-    url: `http://${host}:${port}`,
-    server,
-    get requests(): number {
-      return requests;
-    },
-    get connections(): number {
-      return connections;
-    },
-    close,
-    [Symbol.asyncDispose]: close,
-  };
 }
 
 function head(status: number, reason: string, fields: Fields): Head {

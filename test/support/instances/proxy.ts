@@ -1,6 +1,6 @@
 /** Real proxies, upstreams and clients on real sockets. */
 import assert from 'node:assert/strict';
-import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
+import type { RequestListener, Server } from 'node:http';
 import { createServer } from 'node:http';
 import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
 import { createServer as createNetServer } from 'node:net';
@@ -209,26 +209,6 @@ export function respondWith(
       }
     });
   };
-}
-
-/** An upstream that responds with the received request as JSON. */
-export const echo: RequestListener = (req: IncomingMessage, res: ServerResponse) => {
-  const chunks: Buffer[] = [];
-  req.on('data', (chunk: Buffer) => chunks.push(chunk));
-  req.on('end', () => {
-    const { method, url, rawHeaders, rawTrailers } = req;
-    const body = Buffer.concat(chunks).toString('latin1');
-    res.setHeader('content-type', 'application/json');
-    res.end(JSON.stringify({ method, url, rawHeaders, rawTrailers, body }));
-  });
-};
-
-export interface Echoed {
-  method: string;
-  url: string;
-  rawHeaders: string[];
-  rawTrailers: string[];
-  body: string;
 }
 
 async function listening(server: Server | NetServer): Promise<void> {

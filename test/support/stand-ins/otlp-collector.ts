@@ -3,10 +3,10 @@
  * spans.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Upstream } from '../clients/http.ts';
-import { startUpstream } from '../clients/http.ts';
 import type { Message } from '../clients/protobuf.ts';
 import { readMessage } from '../clients/protobuf.ts';
+import type { Upstream } from './upstream.ts';
+import { startUpstream } from './upstream.ts';
 
 export interface ReceivedSpan {
   readonly traceId: string;

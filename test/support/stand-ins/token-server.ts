@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Random } from '../../../src/base/random.ts';
-import { startUpstream } from '../clients/http.ts';
+import { startUpstream } from './upstream.ts';
 
 export interface TokenServer extends AsyncDisposable {
   /** `http://127.0.0.1:PORT` */

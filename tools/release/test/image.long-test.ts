@@ -21,7 +21,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { request, startUpstream } from '../../../test/support/clients/http.ts';
+import { request } from '../../../test/support/clients/http.ts';
 import { end, spawnOwned } from '../../../test/support/machine/child.ts';
 import { freePort } from '../../../test/support/machine/free-port.ts';
 import { copyLibraries } from '../../../test/support/machine/libraries.ts';
@@ -30,6 +30,7 @@ import { limitMemory, noMemoryLimit } from '../../../test/support/machine/memory
 import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
+import { startUpstream } from '../../../test/support/stand-ins/upstream.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 
 const CHECKOUT = fileURLToPath(new URL('../../..', import.meta.url));

@@ -12,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { buildSync } from 'esbuild';
 import { Link } from '../../../test/support/clients/hostile-link.ts';
-import { request, startUpstream } from '../../../test/support/clients/http.ts';
+import { request } from '../../../test/support/clients/http.ts';
 import { sendAndReset } from '../../../test/support/clients/resets.ts';
 import { createCertificates } from '../../../test/support/inputs/certificates.ts';
 import { plainRecord, RECORD, requestHead } from '../../../test/support/inputs/wire.ts';
@@ -20,6 +20,7 @@ import { runSluice, startGateway } from '../../../test/support/instances/gateway
 import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
+import { startUpstream } from '../../../test/support/stand-ins/upstream.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));

@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { request, startUpstream } from '../../../support/clients/http.ts';
+import { request } from '../../../support/clients/http.ts';
 import type { Gateway } from '../../../support/instances/gateway-process.ts';
 import { startGateway } from '../../../support/instances/gateway-process.ts';
 import { startPeerFleet, TOKEN } from '../../../support/instances/peer-fleet.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const httpCredentials = { username: 'me', password: TOKEN };

@@ -9,10 +9,10 @@ import { ALL_LIMITS, TopKeys } from '../../../../src/extensions/dashboard/top-ke
 import type { PeersStatus } from '../../../../src/extensions/peers/peers-status.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { startUpstream } from '../../../support/clients/http.ts';
 import type { AdminOptions } from '../../../support/instances/admin-server.ts';
 import { LIMIT, startAdmin } from '../../../support/instances/admin-server.ts';
 import { startPeerFleet, TOKEN } from '../../../support/instances/peer-fleet.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 /** The dashboard shows this time as "100 d 20 h ago", which is wider than its column on a phone. */

@@ -7,8 +7,8 @@ import { parse, stringify } from 'yaml';
 import type { Snapshot } from '../../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { startUpstream } from '../../../support/clients/http.ts';
 import { startApp } from '../../../support/instances/app.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 
 const PHONE = { viewport: { width: 360, height: 740 } };
 

@@ -8,8 +8,8 @@ import type { Browser } from 'playwright-core';
 import type { Snapshot } from '../../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { startUpstream } from '../../../support/clients/http.ts';
 import { startApp } from '../../../support/instances/app.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const REPORTS = 12;

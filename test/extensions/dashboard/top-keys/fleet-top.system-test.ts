@@ -6,10 +6,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Snapshot } from '../../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
-import { startUpstream } from '../../../support/clients/http.ts';
 import { startGateway } from '../../../support/instances/gateway-process.ts';
 import { fleetConfig, startFleet } from '../../../support/instances/redis-fleet.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 interface Top {

@@ -5,10 +5,11 @@ import { describe, it } from 'node:test';
 import { sum } from '../../../../src/admin/quantiles.ts';
 import { isHigher } from '../../../../src/extensions/peers/leaders/candidates/ranking.ts';
 import { PARTITIONS } from '../../../../src/extensions/peers/leaders/wire/messages.ts';
-import { request, startUpstream } from '../../../support/clients/http.ts';
+import { request } from '../../../support/clients/http.ts';
 import { metric } from '../../../support/instances/metrics.ts';
 import type { PeerInstance } from '../../../support/instances/peer-fleet.ts';
 import { peersOf, startPeerFleet, TOKEN } from '../../../support/instances/peer-fleet.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const statusOf = async (

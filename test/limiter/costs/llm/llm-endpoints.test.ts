@@ -3,10 +3,12 @@ import assert from 'node:assert/strict';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import type { Reply, Upstream } from '../../../support/clients/http.ts';
-import { request, startUpstream } from '../../../support/clients/http.ts';
+import type { Reply } from '../../../support/clients/http.ts';
+import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { startApp } from '../../../support/instances/app.ts';
+import type { Upstream } from '../../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const QUOTA = 10_000;

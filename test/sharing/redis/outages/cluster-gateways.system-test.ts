@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
-import { request, startUpstream } from '../../../support/clients/http.ts';
+import { request } from '../../../support/clients/http.ts';
 import type { Gateway } from '../../../support/instances/gateway-process.ts';
 import { startGateway } from '../../../support/instances/gateway-process.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { ENDLESS } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 

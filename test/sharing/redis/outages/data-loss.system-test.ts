@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { seededRandom } from '../../../../src/base/random.ts';
-import { request, startUpstream } from '../../../support/clients/http.ts';
+import { request } from '../../../support/clients/http.ts';
 import { chosenSeed } from '../../../support/inputs/random-runs.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { startApp } from '../../../support/instances/app.ts';
@@ -12,6 +12,7 @@ import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import type { Relay } from '../../../support/stand-ins/relay.ts';
 import { startRelay } from '../../../support/stand-ins/relay.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const LIMIT = 40;

@@ -4,12 +4,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { pipeline } from 'node:stream';
 import { describe, it } from 'node:test';
-import {
-  formatRequest,
-  HttpConnection,
-  request,
-  startUpstream,
-} from '../../../support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { logLines, startApp } from '../../../support/instances/app.ts';
 import { metric } from '../../../support/instances/metrics.ts';
@@ -18,6 +13,7 @@ import { freePort } from '../../../support/machine/free-port.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { addSlots, startRedis } from '../../../support/servers/redis.ts';
 import { startDelayProxy } from '../../../support/stand-ins/delay-proxy.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { ENDLESS } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE } from '../../../support/time/patience.ts';

@@ -5,9 +5,9 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { startUpstream } from '../../../support/clients/http.ts';
 import { count, startFleet } from '../../../support/instances/redis-fleet.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { ENDLESS, MID_MONTH } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { StoppableClock } from '../../../support/time/stoppable-clock.ts';

@@ -4,19 +4,15 @@ import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hashSlot } from '../../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../../src/redis/redis-keys.ts';
-import type { Upstream } from '../../../support/clients/http.ts';
-import {
-  formatRequest,
-  HttpConnection,
-  request,
-  startUpstream,
-} from '../../../support/clients/http.ts';
+import { formatRequest, HttpConnection, request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { logLines, startApp } from '../../../support/instances/app.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import type { RedisCluster } from '../../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
+import type { Upstream } from '../../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { MID_MONTH } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
