@@ -5,7 +5,7 @@ import { blockCommand } from '../../src/cli/block.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 
 const FIREFOX = 'Mozilla/5.0 (X11; Linux x86_64; rv:128.0) Gecko/20100101 Firefox/128.0';
 
@@ -21,7 +21,8 @@ async function statusOf(app: RunningApp, headers: Record<string, string>): Promi
 }
 
 describe('a pattern in block', () => {
-  const start = (block: readonly string[] = []) => startApp({ block, routes: [{ respond: {} }] });
+  const start = (block: readonly string[] = []) =>
+    startInProcess({ block, routes: [{ respond: {} }] });
 
   it('applies in any case, from the file and from the API, and is shown as written', async () => {
     await using app = await start(['header:user-agent=*GPTBot*']);
@@ -101,7 +102,7 @@ describe('the client of a user agent in /v1/crowd', () => {
     [hashText('okhttp'), 'okhttp'],
   ] as const) {
     it(`blocks ${agent}, but not ${near}, until the listed block is deleted`, async () => {
-      await using app = await startApp({ routes: [{ respond: {} }] });
+      await using app = await startInProcess({ routes: [{ respond: {} }] });
       await statusOf(app, { 'user-agent': agent });
       const crowd = (await call(app, 'GET', '/v1/crowd')).json();
       const { userAgents } = crowd as { userAgents: [{ client: string }] };
@@ -120,7 +121,10 @@ describe('the client of a user agent in /v1/crowd', () => {
 
 describe('the block of a network', () => {
   it('is refused with confirmed=false only if it may contain all clients', async () => {
-    await using app = await startApp({ trustedProxies: ['192.0.2.7'], routes: [{ respond: {} }] });
+    await using app = await startInProcess({
+      trustedProxies: ['192.0.2.7'],
+      routes: [{ respond: {} }],
+    });
     const put = async (client: string, query: string): Promise<number> =>
       (await call(app, 'PUT', blockOf(client) + query)).status;
 
@@ -137,7 +141,7 @@ describe('the block of a network', () => {
   });
 
   it('is named when a block inside of it is removed', async () => {
-    await using app = await startApp({ block: ['192.0.2.0/24'], routes: [{ respond: {} }] });
+    await using app = await startInProcess({ block: ['192.0.2.0/24'], routes: [{ respond: {} }] });
     for (const network of ['2001:db8::/32', '198.51.100.0/25']) {
       await call(app, 'PUT', blockOf(network));
     }
@@ -158,7 +162,7 @@ describe('the block of a network', () => {
 for (const key of ['ip', 'header:x-api-key|ip']) {
   for (const address of ['192.0.2.7', '2001:DB8:0:1::7']) {
     it(`the plain address ${address} finds and ends its ban by ${key}`, async () => {
-      await using app = await startApp({
+      await using app = await startInProcess({
         trustedProxies: ['127.0.0.1/32'],
         routes: [{ respond: {}, limits: ['api'] }],
         limits: { api: { key, rate: '1/1h', ban: '10h' } },

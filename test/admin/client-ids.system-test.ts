@@ -12,7 +12,7 @@ import { request } from '../support/clients/http.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
@@ -105,7 +105,7 @@ describe('the ID of a client', () => {
     const redis = stack.use(await startRedis());
     const { cert, key, ca } = certificates;
     app = stack.use(
-      await startApp({
+      await startInProcess({
         tls: { certificates: [{ cert, key }], clientCa: ca, clientAuth: 'optional' },
         jwt: { ...main.jwt, otherIssuers: { partner: partner.jwt } },
         redis: { url: redis.url, timeout: PATIENCE },

@@ -9,7 +9,7 @@ import { openPage, startBrowser, textOf } from '../support/clients/browser.ts';
 import { request } from '../support/clients/http.ts';
 import { startAdmin } from '../support/instances/admin-server.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -50,7 +50,7 @@ async function read({ adminPort: port }: RunningApp, path: string) {
 
 it('an override is refused with a shortened hash, or with an IP address without ip=', async () => {
   const api = { key: 'header:x-tenant|header:x-api-key|ip', rate: '100/1h' };
-  await using app = await startApp({ ...CONFIG, limits: { api } });
+  await using app = await startInProcess({ ...CONFIG, limits: { api } });
   const mistakes = [
     [`header:x-api-key=${HASH.slice(0, -1)}`, /exactly 22 characters/],
     [SHORT_HASH, /exactly 22 characters/],
@@ -75,7 +75,7 @@ it('an override is refused with a shortened hash, or with an IP address without 
 
 describe('a key with several parts, or a shortened hash', () => {
   it('is refused by the configuration, the admin API and sluice block', async () => {
-    await using app = await startApp(CONFIG);
+    await using app = await startInProcess(CONFIG);
     const admin = `127.0.0.1:${app.adminPort}`;
     for (const [client, reason] of REFUSED) {
       for (const list of ['blocked', 'exempt']) {
@@ -93,7 +93,7 @@ describe('a key with several parts, or a shortened hash', () => {
   });
 
   it('is not confused with one value that has a comma', async () => {
-    await using app = await startApp(CONFIG);
+    await using app = await startInProcess(CONFIG);
     for (const [name, value] of [
       ['user-agent', 'Crawler/1.0 (KHTML, like Gecko)'],
       ['x-tenant', 'CN=shop,O=Acme'],
@@ -114,7 +114,7 @@ describe('a key with several parts, or a shortened hash', () => {
   });
 
   it('is recognized by its counter if it is hashed as a whole', async () => {
-    await using app = await startApp(CONFIG);
+    await using app = await startInProcess(CONFIG);
     const path = '/orders'.repeat(10);
     const send = () => request({ port: app.port, path, headers: { 'x-tenant': 'secret' } });
     await send();
@@ -147,7 +147,7 @@ describe('a key with several parts, or a shortened hash', () => {
   });
 
   it('is refused on the dashboard', async () => {
-    await using app = await startApp(CONFIG);
+    await using app = await startInProcess(CONFIG);
     await request({ port: app.port, headers: { 'x-tenant': 'secret' } });
     await using browser = await startBrowser();
     await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
@@ -168,7 +168,7 @@ describe('a key with a long source', () => {
   it('shows its value in a narrow terminal and on a phone, where it can be blocked', async () => {
     await using issuer = await startIssuer();
     const key = `header:x-tenant|header:x-api-key|cookie:${COOKIE}|jwt:${CLAIM}|param:id`;
-    await using app = await startApp({
+    await using app = await startInProcess({
       jwt: issuer.jwt,
       routes: [{ match: { path: '/{id}' }, respond: {}, limits: ['api'] }],
       limits: { api: { key, rate: '100/1h' } },

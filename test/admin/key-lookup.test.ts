@@ -5,7 +5,7 @@ import { systemClock } from '../../src/base/clock.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
@@ -40,7 +40,7 @@ describe('the lookup of a key', () => {
       limits: [name],
     }));
     const store = { url: redis.url, timeout: PATIENCE };
-    app = await startApp({ redis: store, customers: API_KEY, routes, limits: LIMITS }, clock);
+    app = await startInProcess({ redis: store, customers: API_KEY, routes, limits: LIMITS }, clock);
   });
 
   after(async () => {

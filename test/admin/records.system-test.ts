@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -43,7 +43,7 @@ describe('a customer', () => {
   });
 
   const start = (name: string, shared: object): Promise<RunningApp> =>
-    startApp({
+    startInProcess({
       data: join(folder, name),
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['monthly'] }],

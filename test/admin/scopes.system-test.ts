@@ -6,7 +6,7 @@ import type { AdminScope } from '../../src/base/vocabulary/admin-scopes.ts';
 import { ADMIN_SCOPES } from '../../src/base/vocabulary/admin-scopes.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const tokenOf = (name: string): string => `the-token-with-the-name-${name}`;
@@ -59,7 +59,7 @@ describe('the scopes of admin tokens', () => {
   let app: RunningApp;
 
   before(async () => {
-    app = await startApp(CONFIG);
+    app = await startInProcess(CONFIG);
   });
   after(() => app[Symbol.asyncDispose]());
 
@@ -163,7 +163,7 @@ describe('the scopes of admin tokens', () => {
 });
 
 it('a reload that changes only the scopes of a token applies and reports them', async () => {
-  await using app = await startApp(CONFIG);
+  await using app = await startInProcess(CONFIG);
   const file = readFileSync(app.configFile, 'utf8');
   writeFileSync(app.configFile, file.replace(/\[\s*"block"\s*\]/, '["read"]'));
   await call(app, 'all', 'POST', '/v1/reload');

@@ -9,7 +9,7 @@ import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { startAdmin } from '../support/instances/admin-server.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
@@ -18,7 +18,7 @@ const JSON_BODY = { 'content-type': 'application/json' };
 
 function start(limits: Record<string, object>, more: object = {}): Promise<RunningApp> {
   const routes = [{ respond: {}, limits: Object.keys(limits) }];
-  return startApp({ customers: 'header:x-api-key', routes, limits, ...more });
+  return startInProcess({ customers: 'header:x-api-key', routes, limits, ...more });
 }
 
 async function call(app: RunningApp, method: string, path: string, body?: object) {

@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 
 const OLD = 'the-token-that-has-leaked';
@@ -41,7 +41,7 @@ test('a removed token stops working, and an added one works, also for forward au
   const port = await freePort();
   const listen = '127.0.0.1:0';
   const forwardAuth = { listen: `127.0.0.1:${port}` };
-  await using app = await startApp({
+  await using app = await startInProcess({
     admin: { listen, token: OLD, tokens: { oncall: KEPT } },
     forwardAuth,
     routes,
@@ -64,7 +64,7 @@ test('a removed token stops working, and an added one works, also for forward au
 test('listeners that other machines can reach stay closed once the last token goes', async () => {
   const port = await freePort();
   const forwardAuth = { listen: `0.0.0.0:${port}` };
-  await using app = await startApp({
+  await using app = await startInProcess({
     admin: { listen: '0.0.0.0:0', token: OLD },
     forwardAuth,
     routes,

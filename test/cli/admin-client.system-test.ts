@@ -7,13 +7,13 @@ import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { describe, it } from 'node:test';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { SHOP } from '../support/instances/shop.ts';
 
 const TOKEN = 'a-token-long-enough';
 
-const start = () => startApp({ ...SHOP, admin: { listen: '127.0.0.1:0', token: TOKEN } });
+const start = () => startInProcess({ ...SHOP, admin: { listen: '127.0.0.1:0', token: TOKEN } });
 
 describe('an https URL in --admin', () => {
   it('works in each command, and only with a valid certificate', async (t) => {

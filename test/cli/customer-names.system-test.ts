@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { SHOP } from '../support/instances/shop.ts';
 
@@ -19,7 +19,7 @@ async function start(labels: Readonly<Record<string, string>>) {
       { token: `${TOKEN}-${name}`, may: name.split('-') },
     ]),
   );
-  const app = await startApp({ ...SHOP, admin: { listen: '127.0.0.1:0', tokens } });
+  const app = await startInProcess({ ...SHOP, admin: { listen: '127.0.0.1:0', tokens } });
   const customers = Object.entries(labels).map(([key, label]) => [key, { label }]);
   const imported = await request({
     port: app.adminPort,

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -26,7 +26,7 @@ const config = (admin: object, upstream = 'http://127.0.0.1:1'): object => ({
 describe('sluice healthcheck of a running instance', { concurrency: 3 }, () => {
   let gateway: RunningApp;
   before(async () => {
-    gateway = await startApp(config({ listen: '0.0.0.0:0', token: 'a-token-long-enough' }));
+    gateway = await startInProcess(config({ listen: '0.0.0.0:0', token: 'a-token-long-enough' }));
   });
   after(() => gateway[Symbol.asyncDispose]());
 
@@ -68,7 +68,7 @@ describe('sluice healthcheck --config', { concurrency: 3 }, () => {
 
   it('reads the address from the file, even if the instance has rejected the file', async () => {
     const port = await freePort();
-    await using gateway = await startApp(config({ listen: `127.0.0.1:${port}` }));
+    await using gateway = await startInProcess(config({ listen: `127.0.0.1:${port}` }));
     const file = gateway.configFile ?? '';
     const healthy = `healthy: http://127.0.0.1:${port}/readyz responded with 200\n`;
     assert.equal((await runSluice(['healthcheck', '--config', file])).stdout, healthy);
@@ -113,7 +113,7 @@ describe('sluice healthcheck of an instance that is not ready', { concurrency: 3
       await promise;
       response.end('finished');
     });
-    await using gateway = await startApp(config({ listen: '127.0.0.1:0' }, upstream.url));
+    await using gateway = await startInProcess(config({ listen: '127.0.0.1:0' }, upstream.url));
     const running = request({ port: gateway.port });
     await eventually('the request is upstream', () => upstream.requests === 1);
     const stopped = gateway.stop();

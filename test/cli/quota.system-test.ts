@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 
 const TOKEN = 'a-token-long-enough';
@@ -16,7 +16,7 @@ const ACME = `credential=${hashText('sk.live-Secret+1%3D%3D')}`;
 
 /** Starts an instance with customers, and a proxy that records the URLs that the command requests. */
 async function startWithCustomers(limit: object, customers: object) {
-  const app = await startApp({
+  const app = await startInProcess({
     log: { level: 'debug' },
     customers: 'header:x-api-key',
     routes: [{ respond: {}, limits: ['api'] }],
@@ -60,7 +60,7 @@ async function startWithCustomers(limit: object, customers: object) {
 
 describe('sluice quota', () => {
   it('shows the limits of a client, and resets only the named limit', async () => {
-    await using app = await startApp({
+    await using app = await startInProcess({
       admin: { listen: '127.0.0.1:0', tokens: { oncall: TOKEN } },
       routes: [{ respond: {}, limits: ['api', 'address', 'tenant'] }],
       limits: {

@@ -12,7 +12,7 @@ import { startDemoUpstream } from '../../src/cli/demo-upstream.ts';
 import { request } from '../support/clients/http.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -166,7 +166,7 @@ describe('an https:// server that rejects other hosts than its own', () => {
 
   it('works with a file after a change that the log names', async () => {
     const upstreams = { api: { servers: [url], tls: { ca: certificates.ca } } };
-    await using gateway = await startApp({ upstreams, routes: [{ upstream: 'api' }] });
+    await using gateway = await startInProcess({ upstreams, routes: [{ upstream: 'api' }] });
     assert.equal((await request({ port: gateway.port })).status, 421);
     const hint = () => logLines(gateway).find(({ status }) => status === 421)?.['hint'];
     await eventually('the log line', () => hint() !== undefined);

@@ -9,7 +9,7 @@ import { topLines } from '../../src/cli/top-table.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import type { Terminal } from '../support/instances/terminal.ts';
 import { collected, inTerminal } from '../support/instances/terminal.ts';
@@ -45,8 +45,8 @@ describe('sluice top', () => {
         'by-path': { key: 'path', rate: '1000/1h', sharing: 'local', mode: 'shadow' },
       },
     };
-    gateway = await startApp(config);
-    other = await startApp(config);
+    gateway = await startInProcess(config);
+    other = await startInProcess(config);
     for (let i = 0; i < 8; i++)
       await request({ port: gateway.port, headers: { 'x-api-key': 'alice' } });
     for (let i = 0; i < 3; i++)
@@ -98,7 +98,7 @@ describe('sluice top', () => {
   });
 
   it('continues in a pipe until it is stopped, even after an error', async () => {
-    await using going = await startApp({
+    await using going = await startInProcess({
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['per-client'] }],
       limits: { 'per-client': { key: 'ip', rate: '5/1m' } },
@@ -185,7 +185,7 @@ describe('sluice top with an error: one line on stderr', { concurrency: 3 }, () 
   });
 
   it('exits with 1 for a missing token, an unknown limit, or an unavailable --fleet', async () => {
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0', token: TOKEN },
       upstreams: { app: { servers: ['http://127.0.0.1:1'] } },

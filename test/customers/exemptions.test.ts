@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 
 test('a User-Agent exempts the health checks of a trusted proxy, but not its clients', async () => {
-  await using app = await startApp({
+  await using app = await startInProcess({
     trustedProxies: ['127.0.0.1'],
     exempt: ['header:user-agent=probe', 'header:x-internal=1'],
     routes: [{ respond: {}, limits: ['address'] }],

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 
@@ -29,7 +29,7 @@ describe('tokens of several issuers', () => {
     const plans = { gold: { rate: '3/1h' }, silver: { rate: '2/1h' } };
     const plan = 'jwt:realm_access.roles|jwt:roles';
     app = stack.use(
-      await startApp({
+      await startInProcess({
         jwt: { ...main.jwt, otherIssuers },
         block: ['jwt:sub=a', 'jwt@partner:sub=b'],
         limits: {

@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
+import { startInProcess, startInProcessWithForwardAuth } from '../support/instances/app.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -31,7 +31,7 @@ test('the proxy, forward auth and explain turn away all but known customers', as
     forwarded++;
     response.end();
   });
-  await using app = await startAppWithForwardAuth({
+  await using app = await startInProcessWithForwardAuth({
     customers: 'header:x-api-key',
     exempt: ['127.0.0.1'],
     upstreams: { api: { servers: [upstream.url] } },
@@ -64,7 +64,7 @@ test('the proxy, forward auth and explain turn away all but known customers', as
 });
 
 test('a key in Authorization has no second quota without its scheme', async () => {
-  await using app = await startApp({
+  await using app = await startInProcess({
     customers: 'header:authorization',
     limits: { budget: { key: 'header:authorization', rate: '1/1h' } },
     routes: [{ ...REQUIRED, limits: ['budget'] }],
@@ -80,7 +80,7 @@ test('a key in Authorization has no second quota without its scheme', async () =
 
 test('the busiest keys and the lookup know the customer of a bearer token', async () => {
   const budget = { key: 'header:authorization', rate: '50/1h', plans: { pro: { rate: '500/1h' } } };
-  await using app = await startApp({
+  await using app = await startInProcess({
     customers: 'header:authorization',
     limits: { budget, paths: { key: ['header:authorization', 'path'], rate: '9/1h' } },
     routes: [{ ...REQUIRED, limits: ['budget', 'paths'] }],
@@ -107,7 +107,7 @@ for (const [first, second, spellings, expected] of [
   ['authorization', 'x-api-key', ['Bearer abc', 'bearer   abc', 'abc'], [200, 429, 429]],
 ] as const) {
   test(`a limit by ${first} has one quota for a customer with two credentials`, async () => {
-    await using app = await startApp({
+    await using app = await startInProcess({
       customers: `header:${first}|header:${second}`,
       limits: { budget: { key: `header:${first}`, whenMissing: 'deny', rate: '1/1h' } },
       routes: [{ ...REQUIRED, limits: ['budget'] }],
@@ -124,7 +124,7 @@ test('a preflight neither sends nor gets a body', async (t) => {
   await using upstream = await startUpstream((_request, response) => {
     response.setHeader('Access-Control-Allow-Origin', '*').end('private');
   });
-  await using app = await startApp({
+  await using app = await startInProcess({
     customers: 'header:x-api-key',
     upstreams: { api: { servers: [upstream.url] } },
     routes: [
@@ -168,7 +168,7 @@ test('the log of a refused preflight links to the advice', async () => {
 });
 
 test('refused preflights start no ban', async () => {
-  await using app = await startApp({
+  await using app = await startInProcess({
     customers: 'header:x-api-key',
     limits: { address: { key: 'ip', rate: '1/1h', ban: '24h' } },
     routes: [{ ...REQUIRED, limits: ['address'] }],
@@ -181,7 +181,7 @@ test('refused preflights start no ban', async () => {
 });
 
 test('a forged preflight with a key counts like any request', async () => {
-  await using app = await startApp({
+  await using app = await startInProcess({
     customers: 'header:x-key',
     limits: { address: { key: 'ip', rate: '1/1h', ban: '24h' } },
     routes: [{ ...REQUIRED, limits: ['address'] }],
@@ -199,7 +199,7 @@ test('a forged preflight with a key counts like any request', async () => {
 });
 
 test('guesses use up the quota of their address', async () => {
-  await using app = await startApp({
+  await using app = await startInProcess({
     customers: 'header:x-api-key',
     limits: { address: { key: 'ip', rate: '1/1h' } },
     routes: [{ ...REQUIRED, limits: ['address'] }],
@@ -210,7 +210,7 @@ test('guesses use up the quota of their address', async () => {
 
 test('another spelling of the path does not avoid the requirement', async () => {
   await using upstream = await startUpstream((_request, response) => void response.end());
-  await using app = await startApp({
+  await using app = await startInProcess({
     customers: 'header:x-api-key',
     upstreams: { api: { servers: [upstream.url] } },
     routes: [
@@ -226,7 +226,11 @@ test('another spelling of the path does not avoid the requirement', async () => 
 
 test('a token needs a record, and must be valid', async () => {
   await using issuer = await startIssuer();
-  await using app = await startApp({ jwt: issuer.jwt, customers: 'jwt:sub', routes: [REQUIRED] });
+  await using app = await startInProcess({
+    jwt: issuer.jwt,
+    customers: 'jwt:sub',
+    routes: [REQUIRED],
+  });
   await admin(app, 'PUT', '/v1/customers/jwt:sub=42', {});
 
   const statuses: number[] = [];
@@ -238,6 +242,10 @@ test('a token needs a record, and must be valid', async () => {
 
 test('clients get a 503 while the records have not been received', async () => {
   const redis = { url: 'redis://127.0.0.1:1' };
-  await using app = await startApp({ redis, customers: 'header:x-api-key', routes: [REQUIRED] });
+  await using app = await startInProcess({
+    redis,
+    customers: 'header:x-api-key',
+    routes: [REQUIRED],
+  });
   assert.equal(await statusOf(app, { 'x-api-key': 'abc' }), 503);
 });

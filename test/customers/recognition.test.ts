@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { ForwardAuthApp } from '../support/instances/app.ts';
-import { startAppWithForwardAuth } from '../support/instances/app.ts';
+import { startInProcessWithForwardAuth } from '../support/instances/app.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 describe('a client', () => {
@@ -14,7 +14,7 @@ describe('a client', () => {
       (incoming, response) =>
         void response.end(`${incoming.headers['x_api_key']} ${incoming.headers.cookie}`),
     );
-    app = await startAppWithForwardAuth({
+    app = await startInProcessWithForwardAuth({
       trustedProxies: ['127.0.0.1'],
       block: ['203.0.113.7', 'header:x-api-key=stolen'],
       upstreams: { api: { servers: [upstream.url] } },

@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Reply } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -19,7 +19,7 @@ describe('limits by the claim of a token', { concurrency: true }, () => {
       await startUpstream((_request, response) => void response.end('ok')),
     );
     app = stack.use(
-      await startApp({
+      await startInProcess({
         jwt: issuer.jwt,
         block: ['jwt:sub=blocked'],
         upstreams: { api: { servers: [upstream.url] } },
@@ -66,7 +66,7 @@ describe('limits by the claim of a token', { concurrency: true }, () => {
   it('can be tried in shadow mode', async () => {
     const shadow = { key: 'jwt:sub', rate: '1/1h', mode: 'shadow' };
     const routes = [{ respond: {}, limits: ['shadow'] }];
-    await using tried = await startApp({ jwt: issuer.jwt, limits: { shadow }, routes });
+    await using tried = await startInProcess({ jwt: issuer.jwt, limits: { shadow }, routes });
     const headers = { Authorization: `Bearer ${await issuer.sign()}` };
     for (let i = 0; i < 2; i++)
       assert.equal((await request({ port: tried.port, headers })).status, 200);
@@ -96,7 +96,7 @@ describe('limits by the claim of a token', { concurrency: true }, () => {
       onFailure,
       { key: 'jwt:sub', rate: '1/1h', onFailure },
     ]);
-    await using without = await startApp({
+    await using without = await startInProcess({
       jwt: silent.jwt,
       limits: Object.fromEntries(limits),
       routes: paths.map((path) => ({ match: { path: `/${path}` }, respond: {}, limits: [path] })),

@@ -6,7 +6,7 @@ import type { Reply } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import { readRecipe, readSections } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
@@ -41,7 +41,7 @@ describe('the pages on customers', () => {
     const page = PAGES.find((path) => recipesOf(path).includes(title));
     assert.ok(page, `no page has a configuration under "${title}"`);
     const text = change(readRecipe(title, page)).replaceAll(/http:\/\/[\d.]+:\d+/g, upstream.url);
-    return await startApp({ ...(parse(text) as object), ...more });
+    return await startInProcess({ ...(parse(text) as object), ...more });
   }
   const get = (app: RunningApp, headers: Record<string, string>, path = '/'): Promise<Reply> =>
     request({ port: app.port, path, headers });

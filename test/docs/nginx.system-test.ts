@@ -6,7 +6,7 @@ import { after, before, describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { readRecipe } from '../support/docs/markdown.ts';
 import type { ForwardAuthApp } from '../support/instances/app.ts';
-import { startAppWithForwardAuth } from '../support/instances/app.ts';
+import { startInProcessWithForwardAuth } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Nginx } from '../support/servers/nginx.ts';
 import { startNginx } from '../support/servers/nginx.ts';
@@ -41,7 +41,7 @@ before(async () => {
     if (url === '/busy.php') response.statusCode = 429;
     response.end(JSON.stringify(headers));
   });
-  sluice = await startAppWithForwardAuth({
+  sluice = await startInProcessWithForwardAuth({
     trustedProxies: ['127.0.0.1'],
     upstreams: { app: { servers: [application.url] } },
     routes: [{ upstream: 'app', limits: ['per-page', 'closed', 'bots'] }],

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { readAclRule } from '../support/docs/redis-acl-rule.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -21,7 +21,7 @@ describe('the sentinel user in the guide to Redis', () => {
     assert.ok(words.length > 10);
     for (const each of sentinel.sentinels) await each.cli(...words);
     await using upstream = await startUpstream();
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
       redis: {

@@ -9,7 +9,7 @@ import { after, before, describe, it } from 'node:test';
 import { ROOT } from '../support/docs/markdown.ts';
 import { readAclRule } from '../support/docs/redis-acl-rule.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import type { Upstream } from '../support/stand-ins/upstream.ts';
@@ -47,7 +47,7 @@ describe('the Redis user in docs/guides/set-up-redis.md', () => {
       response.end('ok');
     });
     const url = redis.url.replace('redis://', 'redis://sluice:s3cret@');
-    gateway = await startApp({
+    gateway = await startInProcess({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
       redis: { url, keyPrefix: 'team-orders', timeout: PATIENCE },

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { parse } from 'yaml';
 import { request } from '../support/clients/http.ts';
 import { readPage } from '../support/docs/markdown.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const ORIGIN = 'https://app.example.com';
@@ -18,7 +18,7 @@ test('a route answers preflights, so that none reaches an application behind den
   const { blocks } = readPage('docs/reference/rules.md');
   const example = blocks.find(({ text }) => text.includes('method: OPTIONS'));
   assert.ok(example);
-  await using app = await startApp({
+  await using app = await startInProcess({
     ...parse(example.text.replace(/\$\{PARTNER_KEY\}/, 'secret')),
     upstreams: { app: { servers: [upstream.url] } },
   });

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Decision, LimiterOptions } from '../../src/library/types/index.d.ts';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -70,7 +70,7 @@ describe('take', () => {
       respond: {},
       limits: [name],
     }));
-    await using gateway = await startApp({ redis: config, routes, limits });
+    await using gateway = await startInProcess({ redis: config, routes, limits });
     const limiter = createLimiter({ limits, redis: config });
     const headers = { 'x-api-key': 'secret, with = signs', authorization: 'Bearer token' };
     const values = {
@@ -99,7 +99,7 @@ describe('take', () => {
       limits: { api },
       routes: [{ respond: {}, limits: ['api'] }],
     };
-    await using gateway = await startApp(config);
+    await using gateway = await startInProcess(config);
     const change = {
       method: 'PUT',
       headers: { 'content-type': 'application/json' },

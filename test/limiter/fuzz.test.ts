@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { rawRequest } from '../support/clients/raw-http.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import { startUpstream } from '../support/instances/proxy.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
@@ -334,7 +334,7 @@ test('random requests neither pass a used-up limit nor cause an unexpected error
     request.resume().on('end', () => response.end('{}'));
   });
   await using issuer = await startIssuer();
-  await using app = await startApp(configFor(upstream.origin, issuer));
+  await using app = await startInProcess(configFor(upstream.origin, issuer));
   const statusOf = async (group: Group, request: FuzzRequest): Promise<number> =>
     (await rawRequest(t, app.port, requestText(group, request))).status;
 

@@ -10,7 +10,7 @@ import type { RequestOptions } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import type { ForwardAuthApp } from '../support/instances/app.ts';
-import { startAppWithForwardAuth } from '../support/instances/app.ts';
+import { startInProcessWithForwardAuth } from '../support/instances/app.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
@@ -30,7 +30,7 @@ async function start(
     response.end('{"usage":{"prompt_tokens":1000,"completion_tokens":1000}}');
   });
   stack.use(upstream);
-  const app = await startAppWithForwardAuth({
+  const app = await startInProcessWithForwardAuth({
     log: { level: 'silent' },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', limits: Object.keys(limits) }],

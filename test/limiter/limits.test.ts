@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Reply } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import type { Upstream } from '../support/stand-ins/upstream.ts';
@@ -84,7 +84,9 @@ describe('limits', { concurrency: 4 }, () => {
     const alone = ['tried', 'keyed', 'unkeyed', 'weighed', 'tiers', 'several', 'bucket'].map(
       (name) => [name],
     );
-    gateway = await startApp(config('draft', [...alone, ['own', 'shared', 'flight'], ['own']]));
+    gateway = await startInProcess(
+      config('draft', [...alone, ['own', 'shared', 'flight'], ['own']]),
+    );
   });
   after(async () => {
     await gateway[Symbol.asyncDispose]();
@@ -169,7 +171,7 @@ describe('limits', { concurrency: 4 }, () => {
     ['none', false, false],
   ] as const) {
     it(`headers: ${style}`, async () => {
-      await using other = await startApp(config(style, [['tiers']]));
+      await using other = await startInProcess(config(style, [['tiers']]));
       for (const expected of [200, 429]) {
         const reply = await get('/tiers', { 'x-api-key': style }, other);
         assert.equal(reply.status, expected);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -10,7 +10,7 @@ import { eventually } from '../support/time/eventually.ts';
 /** Sends two requests to a route, and returns the first line of the log with the status 503. */
 async function lineOf503(route: object, settings: object) {
   await using upstream = await startUpstream((_, response) => void response.end());
-  await using app = await startApp({
+  await using app = await startInProcess({
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', ...route }],
     ...settings,

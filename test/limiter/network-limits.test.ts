@@ -5,12 +5,12 @@ import { countedAddress } from '../../src/base/network/counted-address.ts';
 import { createLimiter } from '../../src/library/index.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 
 const NETWORKS = { key: 'ip', rate: '1/1h', ipv4Prefix: 24, ipv6Prefix: 48 };
 
 function start(overrides: readonly object[] = []): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     trustedProxies: ['127.0.0.1'],
     block: ['203.0.113.9'],
     routes: [

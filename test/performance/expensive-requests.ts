@@ -9,7 +9,7 @@ import { connect } from 'node:net';
 import { MAX_AUTH_HEADER_BYTES } from '../../src/extensions/forward-auth/forward-auth.ts';
 import { MAX_CONDITION_TEXT } from '../../src/request/body/field-values.ts';
 import { isTooComplex } from '../../src/request/path-complexity.ts';
-import { startAppWithForwardAuth } from '../support/instances/app.ts';
+import { startInProcessWithForwardAuth } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
@@ -190,7 +190,7 @@ export async function startBench(): Promise<Bench> {
   await once(upstream.listen(upstreamPort, '127.0.0.1'), 'listening');
   started.use(upstream);
 
-  const app = await startAppWithForwardAuth({
+  const app = await startInProcessWithForwardAuth({
     jwt: issuer.jwt,
     block: BLOCKS,
     upstreams: { api: { servers: [`http://127.0.0.1:${upstreamPort}`] } },

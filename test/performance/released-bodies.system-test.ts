@@ -13,7 +13,7 @@ import { runInNewContext } from 'node:vm';
 import { MAX_READ_BYTES } from '../../src/proxy/awaited-body.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { GatewayOptions } from '../support/instances/proxy.ts';
 import { startProxy, startRawUpstream } from '../support/instances/proxy.ts';
 import { limitSet, noLimits } from '../support/stand-ins/limit-set.ts';
@@ -186,7 +186,7 @@ async function startSluice(
     routes: [{ upstream: 'app', limits: ['logins'] }],
     limits: { logins: { ...key, rate: '1/1m', ...exhaustedLimit } },
   };
-  const app = await startApp(config, clock);
+  const app = await startInProcess(config, clock);
   t.after(async () => {
     // A shutdown waits for time to pass.
     using _ticks = setInterval(() => skip(HOUR_MS), 10);

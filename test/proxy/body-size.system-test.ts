@@ -5,7 +5,7 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { openSession } from '../support/clients/node-http2.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const MEBIBYTE = 1_048_576;
@@ -59,7 +59,7 @@ async function start(t: TestContext, settings: object, upstreamSettings: object 
     message.on('end', () => response.end()).resume();
   });
   t.after(() => upstream.close());
-  return await startApp({
+  return await startInProcess({
     server: { maxBodyBytes: SERVER_BYTES },
     upstreams: { app: { servers: [upstream.url], ...upstreamSettings } },
     shutdownTimeout: '1s',

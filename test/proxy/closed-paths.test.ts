@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const DIRECTORY = { path: '/admin/*' };
@@ -24,7 +24,9 @@ async function start(rules: object, paths = 'loose') {
   const resources = new AsyncDisposableStack();
   const upstream = resources.use(await startUpstream());
   const upstreams = { app: { servers: [upstream.url], paths } };
-  const { port } = resources.use(await startApp({ log: { access: 'off' }, upstreams, ...rules }));
+  const { port } = resources.use(
+    await startInProcess({ log: { access: 'off' }, upstreams, ...rules }),
+  );
 
   return {
     async expect(status: number, targets: readonly string[], method = 'GET'): Promise<void> {

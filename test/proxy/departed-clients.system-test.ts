@@ -12,7 +12,11 @@ import {
   PREFACE,
   uint32,
 } from '../support/clients/raw-http2.ts';
-import { logLines, startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
+import {
+  logLines,
+  startInProcess,
+  startInProcessWithForwardAuth,
+} from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
@@ -58,7 +62,7 @@ for (const entry of ['the proxy', 'forward auth']) {
         },
       };
       // With a real clock, a slow machine could use up the work budget of the address.
-      await using app = await startAppWithForwardAuth(config, manualMonotonicClock().clock);
+      await using app = await startInProcessWithForwardAuth(config, manualMonotonicClock().clock);
       const port = entry === 'the proxy' ? app.port : app.forwardAuthPort;
       // The tokens differ, because a valid one needs no check once it is remembered.
       const signing = Array.from({ length: REQUESTS }, (_, i) => issuer.sign({ jti: `${i}` }));
@@ -95,7 +99,7 @@ for (const entry of ['the proxy', 'forward auth']) {
 for (const wait of [{}, { wait: '1m' }]) {
   test(`a permit that Redis grants too late returns, with ${JSON.stringify(wait)}`, async (t) => {
     await using redis = await startRedis();
-    await using app = await startApp({
+    await using app = await startInProcess({
       redis: { url: redis.url, timeout: '10s' },
       routes: [{ respond: { status: 200 }, limits: ['permits'] }],
       limits: { permits: { key: 'global', algorithm: 'concurrency', max: 1, ...wait } },

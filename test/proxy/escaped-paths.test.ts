@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const UNCHANGED = [
@@ -31,7 +31,7 @@ const CHANGED = {
 
 test('escaped dots and tildes are kept where that is safe', async () => {
   await using upstream = await startUpstream((req, res) => void res.end(req.url));
-  await using app = await startApp({
+  await using app = await startInProcess({
     log: { access: 'off' },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [

@@ -7,7 +7,11 @@ import { describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { formatRequest, HttpConnection, request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { logLines, startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
+import {
+  logLines,
+  startInProcess,
+  startInProcessWithForwardAuth,
+} from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Upstream } from '../support/stand-ins/upstream.ts';
@@ -33,7 +37,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
       // Later requests get faster responses.
       setTimeout(() => response.end(message.url), 20 - Number(message.url?.slice(1)));
     });
-    await using gateway = await startApp(config(upstream, '10/1h'));
+    await using gateway = await startInProcess(config(upstream, '10/1h'));
     await using connection = await HttpConnection.open(gateway.port);
     const paths = Array.from({ length: 15 }, (_, i) => `/${i}`);
     connection.write(
@@ -51,7 +55,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
 
   it('deny with 429 problem+json and Retry-After; HEAD gets the same without a body', async () => {
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(upstream, '1/1h'));
+    await using gateway = await startInProcess(config(upstream, '1/1h'));
     assert.equal((await request({ port: gateway.port, method: 'HEAD' })).status, 200);
     const denied = await request({ port: gateway.port });
     const head = await request({ port: gateway.port, method: 'HEAD' });
@@ -72,7 +76,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
       for await (const _ of message);
       response.end('got it');
     });
-    await using gateway = await startApp(config(upstream, '1/1h'));
+    await using gateway = await startInProcess(config(upstream, '1/1h'));
     const head = formatRequest({
       port: gateway.port,
       method: 'PUT',
@@ -97,7 +101,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
       for await (const piece of message) size += (piece as Buffer).length;
       response.end(String(size));
     });
-    await using gateway = await startApp(config(upstream, '1/1h'));
+    await using gateway = await startInProcess(config(upstream, '1/1h'));
     const body = Buffer.alloc(8 * 1024 * 1024, 'x');
     const sent = await request({ port: gateway.port, method: 'POST', body });
     assert.deepEqual([sent.status, sent.text()], [200, String(body.length)]);
@@ -113,7 +117,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
     sockets.on('connection', (socket) =>
       socket.on('message', (data) => socket.send(`echo ${String(data)}`)),
     );
-    await using gateway = await startApp(
+    await using gateway = await startInProcess(
       config(upstream, '', { limits: { l: { key: 'ip', algorithm: 'concurrency', max: 2 } } }),
     );
     const open = async (): Promise<WebSocket> => {
@@ -145,7 +149,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
   it('do not report the lifetime of a WebSocket as the duration of a request', async () => {
     await using upstream = await startUpstream();
     new WebSocketServer({ server: upstream.server });
-    await using gateway = await startApp(config(upstream, '10/1h'));
+    await using gateway = await startInProcess(config(upstream, '10/1h'));
     const socket = new WebSocket(`ws://127.0.0.1:${gateway.port}/chat`);
     await once(socket, 'open');
     socket.close();
@@ -162,7 +166,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
 
   it('count checks of other proxies (/v1/check) together with proxied requests', async () => {
     await using upstream = await startUpstream();
-    await using gateway = await startAppWithForwardAuth(config(upstream, '2/1h'));
+    await using gateway = await startInProcessWithForwardAuth(config(upstream, '2/1h'));
     const check = (): ReturnType<typeof request> =>
       request({
         port: gateway.forwardAuthPort,
@@ -206,7 +210,7 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
       upstream: name,
       limits: name === 'app' ? ['l', 'tried'] : [],
     }));
-    await using gateway = await startApp(
+    await using gateway = await startInProcess(
       config(upstream, '', {
         upstreams: {
           app: { servers: [upstream.url] },
@@ -282,7 +286,9 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
 
   it('the access log has all outcomes, but no secrets and no keys', async () => {
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(upstream, '2/1h', { log: { level: 'debug' } }));
+    await using gateway = await startInProcess(
+      config(upstream, '2/1h', { log: { level: 'debug' } }),
+    );
     const { port, adminPort } = gateway;
     const secrets = {
       Authorization: 'Bearer s3cr3t-bearer',

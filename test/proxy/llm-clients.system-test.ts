@@ -6,7 +6,7 @@ import OpenAI from 'openai';
 import { parse } from 'yaml';
 import { readRecipe } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { LlmServer } from '../support/servers/llm-server.ts';
 import { LLM_WORDS, startLlmServer } from '../support/servers/llm-server.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -21,7 +21,7 @@ describe('LLM clients', () => {
 
   before(async () => {
     server = await startLlmServer(['--api-key', 'openai,anthropic,key']);
-    app = await startApp({
+    app = await startInProcess({
       upstreams: { llm: { servers: [server.origin] } },
       routes: [{ upstream: 'llm', limits: ['per-key'] }],
       limits: { 'per-key': { key: 'header:authorization', rate: '2/1h' } },
@@ -84,7 +84,7 @@ describe('LLM clients', () => {
       'http://127.0.0.1:8000',
       server.origin,
     );
-    await using limited = await startApp(parse(recipe) as object);
+    await using limited = await startInProcess(parse(recipe) as object);
     const apiKey = 'key';
     const openai = new OpenAI({ apiKey, baseURL: `${limited.url}/v1`, maxRetries: 0 });
     const whole = await openai.chat.completions.create({ model, messages });

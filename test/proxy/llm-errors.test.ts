@@ -8,7 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import Anthropic from '@anthropic-ai/sdk';
 import OpenAI from 'openai';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const REQUEST = {
@@ -49,7 +49,7 @@ describe('the refusals of a route with an LLM limit', () => {
       upstream: 'llm',
       limits,
     });
-    app = await startApp({
+    app = await startInProcess({
       upstreams: { llm: { servers: [`http://127.0.0.1:${port}`] } },
       routes: [
         ...Object.keys(LIMITS).map((name) => routeFor(name)),
@@ -207,7 +207,7 @@ describe('a call without a route', () => {
   }
 
   it('gets a message that both clients show, if the file counts LLM costs', async () => {
-    await using app = await startApp(configWith(TOKENS));
+    await using app = await startInProcess(configWith(TOKENS));
 
     await assert.rejects(embed(app), {
       constructor: OpenAI.NotFoundError,
@@ -226,7 +226,7 @@ describe('a call without a route', () => {
   });
 
   it('gets plain problem details until a reload enforces an LLM limit', async () => {
-    await using app = await startApp(configWith({ ...TOKENS, mode: 'shadow' }));
+    await using app = await startInProcess(configWith({ ...TOKENS, mode: 'shadow' }));
     const plain = await fetch(`${app.url}/v1/embeddings`);
     assert.equal(plain.status, 404);
     assert.doesNotMatch(await plain.text(), /"error"/);

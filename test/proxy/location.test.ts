@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { Upstream } from '../support/stand-ins/upstream.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
@@ -14,7 +14,7 @@ describe('the Location of an upstream', () => {
     upstream = await startUpstream(({ headers }, response) => {
       response.writeHead(Number(headers['x-status']), { Location: String(headers['x-to']) }).end();
     });
-    app = await startApp({
+    app = await startInProcess({
       upstreams: {
         app: { servers: [upstream.url], preserveHost: false },
         preserved: { servers: [upstream.url] },

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 const OTHERS = { upstream: 'app' };
@@ -17,7 +17,7 @@ async function start(routes: readonly object[], limits: object = {}) {
   const upstream = resources.use(await startUpstream());
   const upstreams = { app: { servers: [upstream.url] } };
   const config = { log: { access: 'off' }, upstreams, routes, limits };
-  const { port } = resources.use(await startApp(config));
+  const { port } = resources.use(await startInProcess(config));
 
   return {
     port,

@@ -11,7 +11,7 @@ import { targetPath } from '../../src/proxy/target-path.ts';
 import { fieldsOf, normalizeDescribed } from '../../src/request/normalized-request.ts';
 import { request } from '../support/clients/http.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { bench } from '../support/instances/limiter.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
@@ -106,7 +106,7 @@ async function start(rules: object) {
   const resources = new AsyncDisposableStack();
   const upstream = resources.use(await startUpstream(({ url }, reply) => void reply.end(url)));
   const upstreams = { app: { servers: [upstream.url] } };
-  const app = resources.use(await startApp({ log: { access: 'off' }, upstreams, ...rules }));
+  const app = resources.use(await startInProcess({ log: { access: 'off' }, upstreams, ...rules }));
   return {
     app,
     get: (path: string, host = 'a.com') => request({ port: app.port, path, headers: { host } }),

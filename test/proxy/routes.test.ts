@@ -8,7 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Reply, RequestOptions } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Upstream } from '../support/stand-ins/upstream.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -37,7 +37,7 @@ describe('routes', () => {
       ...more,
     });
     const host = (name: string, more: object): object => ({ match: { host: name }, ...more });
-    app = await startApp({
+    app = await startInProcess({
       trustedProxies: ['127.0.0.1/32'],
       upstreams: {
         app: { servers: [upstream.url] },

@@ -10,7 +10,7 @@ import { Evictions } from '../../src/redis/evictions.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import { metric } from '../support/instances/metrics.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../support/servers/redis.ts';
@@ -23,7 +23,7 @@ import { PATIENCE, PATIENCE_MS } from '../support/time/patience.ts';
 const EVICTED = /^sluice_counters_evicted_total\{sharing="redis"\}/;
 
 function start(redis: Redis, upstream: string, limit: object): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     log: { access: 'off' },
     redis: { url: redis.url, timeout: PATIENCE },
     upstreams: { app: { servers: [upstream] } },

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import { request } from '../support/clients/http.ts';
 import type { ForwardAuthApp } from '../support/instances/app.ts';
-import { startAppWithForwardAuth } from '../support/instances/app.ts';
+import { startInProcessWithForwardAuth } from '../support/instances/app.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 
 type Fields = Record<string, string>;
@@ -71,7 +71,7 @@ describe('white space inside a credential', () => {
       'shadow-user': { key: 'jwt:sub', rate: '100/1h', mode: 'shadow' },
     };
     const lists = { customers: 'header:authorization', exempt: ['header:x-api-key=mine'] };
-    await using app = await startAppWithForwardAuth({
+    await using app = await startInProcessWithForwardAuth({
       jwt: issuer.jwt,
       ...lists,
       ...withRoutes(limits),
@@ -100,7 +100,7 @@ describe('white space inside a credential', () => {
   it('is a 400 on all routes if a key or a user is blocked', async () => {
     await using issuer = await startIssuer();
     for (const blocked of ['header:x-api-key=stolen', 'jwt:sub=7']) {
-      await using app = await startAppWithForwardAuth({
+      await using app = await startInProcessWithForwardAuth({
         jwt: issuer.jwt,
         block: [blocked],
         ...withRoutes({}),
@@ -113,7 +113,7 @@ describe('white space inside a credential', () => {
   });
 
   it('is accepted again after the last block is removed', async () => {
-    await using app = await startAppWithForwardAuth(withRoutes({}));
+    await using app = await startInProcessWithForwardAuth(withRoutes({}));
     const change = (method: string, key: string) => {
       const path = `/v1/blocked/header:x-api-key=${key}`;
       const content = method === 'PUT' ? { headers: JSON_TYPE, body: '{}' } : {};
@@ -149,7 +149,7 @@ describe('an API key', () => {
     ];
     const alone = { key: 'header:authorization', rate: '1/1h', overrides };
     const shared = { ...alone, key: 'header:x-api-key|header:authorization' };
-    await using app = await startAppWithForwardAuth(withRoutes({ alone, shared }));
+    await using app = await startInProcessWithForwardAuth(withRoutes({ alone, shared }));
 
     const expected = {
       'Bearer k': 200,
@@ -201,14 +201,14 @@ describe('an API key', () => {
 
   it('that is blocked in the file is blocked under every scheme and usual name', async () => {
     const block = ['header:x-api-key=sk-1', 'header:authorization=Token sk-2', 'query:api_key=a=b'];
-    await using app = await startAppWithForwardAuth({ block, ...withRoutes({}) });
+    await using app = await startInProcessWithForwardAuth({ block, ...withRoutes({}) });
     for (const key of ['sk-1', 'sk-2']) await assertBlocked(app, key);
     assert.equal(await statusOf(app, '/', { authorization: 'Token a=b x' }), 403);
   });
 
   for (const authorization of ['sk-1', 'Bearer sk-1', 'ApiKey sk-1', `Basic ${btoa('sk-1:')}`]) {
     it(`is blocked everywhere by its hash in the dashboard: ${authorization}`, async () => {
-      await using app = await startAppWithForwardAuth(
+      await using app = await startInProcessWithForwardAuth(
         withRoutes({ key: { key: 'header:authorization', rate: '9/1h' } }),
       );
       await statusOf(app, '/key', { authorization });
@@ -225,7 +225,7 @@ describe('an API key', () => {
 describe('an invalid token', () => {
   it('does not hide a blocked user behind characters that some libraries ignore', async () => {
     await using issuer = await startIssuer();
-    await using app = await startAppWithForwardAuth({
+    await using app = await startInProcessWithForwardAuth({
       jwt: issuer.jwt,
       block: ['jwt:sub=42'],
       ...withRoutes({}),
@@ -248,7 +248,7 @@ describe('an invalid token', () => {
       address: { key: 'ip', rate: '2/1h' },
     };
     const routes = [{ respond: {}, limits: Object.keys(limits) }];
-    await using app = await startAppWithForwardAuth({ jwt: issuer.jwt, limits, routes });
+    await using app = await startInProcessWithForwardAuth({ jwt: issuer.jwt, limits, routes });
     const headers = { ...JSON_TYPE, Authorization: `Bearer ${await issuer.sign({ exp: 1 })}` };
 
     const post = { port: app.port, method: 'POST', headers, body: '{"name":"ada"}' };
@@ -267,7 +267,7 @@ describe('an invalid token', () => {
       metered: { key: 'ip', rate: '1/1h', cost: { request: 1, response: 'bytes' } },
       parallel: { key: 'ip', algorithm: 'concurrency', max: 1 },
     };
-    await using app = await startAppWithForwardAuth({
+    await using app = await startInProcessWithForwardAuth({
       jwt: issuer.jwt,
       trustedProxies: ['127.0.0.1'],
       exempt: ['192.0.2.9'],

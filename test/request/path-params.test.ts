@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { createLimiter } from '../../src/library/index.ts';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import '../support/inputs/random-runs.ts';
 
@@ -17,7 +17,7 @@ async function start(path: string, limit: object, paths = 'loose') {
     routes: [{ match: { path }, upstream: 'app', limits: ['tenant'] }, { upstream: 'app' }],
     limits: { tenant: { rate: '1/1h', ...limit } },
   };
-  const { port } = resources.use(await startApp(config));
+  const { port } = resources.use(await startInProcess(config));
 
   return {
     async statusesOf(...targets: readonly string[]): Promise<number[]> {

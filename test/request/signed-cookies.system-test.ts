@@ -7,7 +7,7 @@ import { createLimiter } from '../../src/library/index.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
@@ -47,7 +47,7 @@ for (const kind of ['cookie', 'query']) {
     });
 
     const start = (limit: object = {}, settings: object = {}) =>
-      startApp({
+      startInProcess({
         admin: { listen: '127.0.0.1:0', tokens: { oncall: TOKEN } },
         trustedProxies: ['127.0.0.1'],
         routes: [{ respond: {}, limits: ['api'] }],

@@ -4,7 +4,7 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import type { AddressInfo, Server } from 'node:net';
 import { it } from 'node:test';
 import type { FastifyInstance } from 'fastify';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 
 it('builds the admin server before peers can call, and opens its port afterwards', async (t) => {
@@ -24,7 +24,7 @@ it('builds the admin server before peers can call, and opens its port afterwards
     steps.push((server.address() as AddressInfo).port);
   });
 
-  await using app = await startApp({
+  await using app = await startInProcess({
     peers: { listen: peer, secret: 'x'.repeat(32), discovery: { hosts: [peer] } },
     routes: [{ respond: {}, limits: ['all'] }],
     limits: { all: { key: 'global', rate: '2/1h', sharing: 'random-leaders' } },

@@ -5,7 +5,11 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { logLines, startApp, startAppWithForwardAuth } from '../support/instances/app.ts';
+import {
+  logLines,
+  startInProcess,
+  startInProcessWithForwardAuth,
+} from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -55,10 +59,10 @@ async function restartInOutage(name: string, recordPath: string): Promise<Runnin
     redis: { url: redis.url, timeout: PATIENCE },
   };
   {
-    await using first = await startApp(config);
+    await using first = await startInProcess(config);
     await putRecord(first, recordPath);
   }
-  return await startApp({ ...config, redis: IN_OUTAGE.redis });
+  return await startInProcess({ ...config, redis: IN_OUTAGE.redis });
 }
 
 // Each start in an outage waits two seconds for the records.
@@ -66,7 +70,10 @@ describe('an instance with requireCustomer', { concurrency: true }, () => {
   it('waits for the first sync, also an empty one, and stays ready in an outage', async () => {
     await using redis = await startRedis();
     await redis.kill9();
-    await using app = await startApp({ ...CONFIG, redis: { url: redis.url, timeout: PATIENCE } });
+    await using app = await startInProcess({
+      ...CONFIG,
+      redis: { url: redis.url, timeout: PATIENCE },
+    });
 
     const reply = await request({ port: app.adminPort, path: '/readyz' });
     assert.equal(reply.status, 503);
@@ -87,12 +94,12 @@ describe('an instance with requireCustomer', { concurrency: true }, () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     const nodes = cluster.nodes.map(({ url }) => url);
     const config = { ...CONFIG, redis: { cluster: nodes, timeout: PATIENCE } };
-    await using old = await startApp(config);
+    await using old = await startInProcess(config);
     await putRecord(old, CUSTOMER);
     const shard = await cluster.primaryOf('{fleet}');
     await shard.kill9();
 
-    await using fresh = await startApp(config);
+    await using fresh = await startInProcess(config);
     assert.deepEqual([await probe(old), await statusOfCustomer(old)], [200, 200]);
     assert.deepEqual([await probe(fresh), await statusOfCustomer(fresh)], [503, 503]);
 
@@ -102,7 +109,7 @@ describe('an instance with requireCustomer', { concurrency: true }, () => {
 
   it('waits if only one of its routes has the setting', async () => {
     const routes = [{ match: { path: '/health' }, respond: {} }, ...REQUIRED];
-    await using app = await startApp({ ...IN_OUTAGE, routes });
+    await using app = await startInProcess({ ...IN_OUTAGE, routes });
     assert.equal(await probe(app), 503);
   });
 
@@ -117,7 +124,7 @@ describe('an instance with requireCustomer', { concurrency: true }, () => {
   });
 
   it('does not wait if a proxy asks it by forward auth', async () => {
-    await using app = await startAppWithForwardAuth(IN_OUTAGE);
+    await using app = await startInProcessWithForwardAuth(IN_OUTAGE);
     assert.deepEqual([await probe(app), await statusOfCustomer(app)], [200, 503]);
   });
 
@@ -125,12 +132,12 @@ describe('an instance with requireCustomer', { concurrency: true }, () => {
     const config = temporaryFolder('envoy');
     writeFileSync(join(config, 'limits.yaml'), 'domain: shop');
     const rateLimitService = { listen: `127.0.0.1:${await freePort()}`, config };
-    await using app = await startApp({ ...IN_OUTAGE, rateLimitService });
+    await using app = await startInProcess({ ...IN_OUTAGE, rateLimitService });
     assert.equal(await probe(app), 200);
   });
 
   it('is ready at once without Redis, alone or as the first of its peers', async () => {
-    await using alone = await startApp(CONFIG);
+    await using alone = await startInProcess(CONFIG);
     assert.equal(await probe(alone), 200);
 
     const peers = {
@@ -138,18 +145,18 @@ describe('an instance with requireCustomer', { concurrency: true }, () => {
       discovery: { hosts: [`127.0.0.1:${await freePort()}`] },
       secret: 'a secret that is long enough for the peers',
     };
-    await using first = await startApp({ ...CONFIG, peers });
+    await using first = await startInProcess({ ...CONFIG, peers });
     assert.equal(await probe(first), 200);
   });
 
   it('stays ready if a reload adds the setting in an outage', async () => {
-    await using app = await startApp({ ...IN_OUTAGE, routes: OPEN });
+    await using app = await startInProcess({ ...IN_OUTAGE, routes: OPEN });
     await reloadRoutes(app, REQUIRED);
     assert.deepEqual([await probe(app), await statusOfCustomer(app)], [200, 503]);
   });
 
   it('becomes ready for good if a reload removes the setting', async () => {
-    await using app = await startApp(IN_OUTAGE);
+    await using app = await startInProcess(IN_OUTAGE);
     assert.equal(await probe(app), 503);
     await reloadRoutes(app, OPEN);
     await reloadRoutes(app, REQUIRED);

@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { systemClockWith } from '../support/time/system-clock-with.ts';
 
 it('POST /v1/reload says since when the file is in force, and what needs a restart', async () => {
   let now = '2026-11-23T10:00:00.000Z';
   const clock = systemClockWith({ now: () => Date.parse(now) });
-  await using app = await startApp({ routes: [{ respond: {} }] }, clock);
+  await using app = await startInProcess({ routes: [{ respond: {} }] }, clock);
   const original = JSON.parse(readFileSync(app.configFile, 'utf8'));
   const reloadAt = async (time: string, settings: object): Promise<unknown> => {
     now = time;

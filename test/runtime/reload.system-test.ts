@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent } from 'undici';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { ask } from '../support/instances/redis-fleet.ts';
@@ -170,7 +170,7 @@ describe('a changed configuration', () => {
   });
 
   it('is rejected if it needs a Redis connection that was not configured at start', async () => {
-    await using gateway = await startApp(config({ rate: '2/1h' }));
+    await using gateway = await startInProcess(config({ rate: '2/1h' }));
     assert.ok(gateway.configFile);
     const redis = { url: 'redis://127.0.0.1:1' };
     writeFileSync(
@@ -184,7 +184,7 @@ describe('a changed configuration', () => {
   });
 
   it('reports which changes need a restart, and applies the others', async () => {
-    await using gateway = await startApp(config({ rate: '10/1h' }));
+    await using gateway = await startInProcess(config({ rate: '10/1h' }));
     await change(
       gateway,
       config({ rate: '20/1h' }, { listen: '127.0.0.1:1', memory: { maxKeys: 5_000 } }),
@@ -208,7 +208,7 @@ describe('a changed configuration', () => {
   });
 
   it('of a header style applies at once', async () => {
-    await using gateway = await startApp(config({ rate: '10/1h' }));
+    await using gateway = await startInProcess(config({ rate: '10/1h' }));
     await change(gateway, config({ rate: '10/1h' }, { headers: 'legacy' }));
     const reply = await request({ port: gateway.port, headers: KEY });
     assert.deepEqual(
@@ -236,7 +236,7 @@ describe('a changed configuration', () => {
           ...more,
         },
       );
-    await using gateway = await startApp(at({ rate: '2/1h' }));
+    await using gateway = await startInProcess(at({ rate: '2/1h' }));
     const expect = async (statuses: readonly number[], when: string): Promise<void> => {
       for (const sharing of sharings) {
         const seen: number[] = [];
@@ -286,7 +286,7 @@ describe('a changed configuration', () => {
           ],
         },
       );
-    await using gateway = await startApp(at(0));
+    await using gateway = await startInProcess(at(0));
     const agent = new Agent({ connections: 4, pipelining: 1 });
     const seen = new Map<string, number>();
     let over = false;

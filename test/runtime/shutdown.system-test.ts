@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { formatRequest, HttpConnection, request } from '../support/clients/http.ts';
-import { startApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startGateway } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -101,7 +101,7 @@ describe('an instance that stops', () => {
   });
 
   it('responds to one more request on an open connection', async () => {
-    await using gateway = await startApp(config(await onOwnPort()));
+    await using gateway = await startInProcess(config(await onOwnPort()));
     await using connection = await HttpConnection.open(gateway.port);
     connection.write(formatRequest({ port: gateway.port }));
     assert.equal((await connection.readReply()).status, 200);
@@ -114,7 +114,7 @@ describe('an instance that stops', () => {
   });
 
   it('responds to a request that arrives while it gets no CPU time', async () => {
-    await using gateway = await startApp(config(await onOwnPort()));
+    await using gateway = await startInProcess(config(await onOwnPort()));
     await using connection = await HttpConnection.open(gateway.port);
     connection.write(formatRequest({ port: gateway.port }));
     assert.equal((await connection.readReply()).status, 200);
@@ -133,7 +133,7 @@ describe('an instance that stops', () => {
   it('does not wait for requests longer than shutdownTimeout', async () => {
     await using silent = await startUpstream(() => {});
     const upstreams = { app: { servers: [silent.url] } };
-    await using gateway = await startApp(config({ shutdownTimeout: '300ms', upstreams }));
+    await using gateway = await startInProcess(config({ shutdownTimeout: '300ms', upstreams }));
     const running = request({ port: gateway.port }).then(
       ({ status }) => status,
       () => 'reset',
@@ -144,7 +144,7 @@ describe('an instance that stops', () => {
   });
 
   it('does not wait for clients of the admin API', async () => {
-    await using gateway = await startApp(config());
+    await using gateway = await startInProcess(config());
     await using client = await HttpConnection.open(gateway.adminPort);
     const headers = {
       'Content-Type': 'application/json',
@@ -161,7 +161,7 @@ describe('an instance that stops', () => {
 
   it('does not wait for a frozen Redis', async () => {
     await using frozen = await startRedis();
-    await using gateway = await startApp(config({ redis: { url: frozen.url } }));
+    await using gateway = await startInProcess(config({ redis: { url: frozen.url } }));
     assert.equal((await request({ port: gateway.port })).status, 200);
     frozen.freeze();
     await gateway.stop();
@@ -170,13 +170,13 @@ describe('an instance that stops', () => {
   it('no longer counts as an instance, nor does one that could not start', async () => {
     const instances = () => redis.cli('ZCARD', 'sluice:{fleet}:instances');
     const shared = { redis: { url: redis.url, timeout: PATIENCE } };
-    await using gateway = await startApp(config(shared));
+    await using gateway = await startInProcess(config(shared));
     await eventually('the instance counts', async () => (await instances()) === '1');
     for (const more of [
       { listen: `127.0.0.1:${redis.port}` },
       { admin: { listen: `127.0.0.1:${redis.port}` } },
     ]) {
-      await assert.rejects(startApp(config({ ...shared, ...more })), {
+      await assert.rejects(startInProcess(config({ ...shared, ...more })), {
         message: new RegExp(`^cannot listen on 127\\.0\\.0\\.1:${redis.port}: .*in use`),
       });
       assert.equal(await instances(), '1');

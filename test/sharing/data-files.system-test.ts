@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { beforeEach, describe, it } from 'node:test';
 import { blockCommand } from '../../src/cli/block.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -48,7 +48,7 @@ describe('the data directory', () => {
   });
 
   const start = (settings: object = {}): Promise<RunningApp> =>
-    startApp({
+    startInProcess({
       data,
       routes: [{ respond: {}, limits: ['monthly'] }],
       limits: { monthly: { key: 'header:x-api-key', rate: '1/1mo', calendar: MID_MONTH } },

@@ -9,7 +9,7 @@ import { readableLine } from '../../src/telemetry/readable-line.ts';
 import { request } from '../support/clients/http.ts';
 import { readRecipe } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -30,7 +30,7 @@ const LOG = join(folder, 'sluice.log');
 
 function start(limits: object, settings: object = {}): Promise<RunningApp> {
   const routes = [{ respond: {}, limits: Object.keys(limits) }];
-  return startApp({ customers: 'header:x-api-key', routes, limits, ...settings });
+  return startInProcess({ customers: 'header:x-api-key', routes, limits, ...settings });
 }
 
 async function register(app: RunningApp, customer: object, key = KEY): Promise<void> {
@@ -246,7 +246,7 @@ describe('the line of a denial', () => {
     config.redis.timeout = PATIENCE;
     config.upstreams.shop.servers = [upstream.url];
     config.limits['per-key'].rate = '1/1h';
-    await using app = await startApp(config);
+    await using app = await startInProcess(config);
     await register(app, { label: 'ACME Corp' });
 
     for (const headers of [{}, { 'x-api-key': 'made-up' }, { 'x-api-key': KEY }]) {

@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import type { Reply } from '../support/clients/http.ts';
 import { HttpConnection, request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
-import { logLines, startApp } from '../support/instances/app.ts';
+import { logLines, startInProcess } from '../support/instances/app.ts';
 import type { Upstream } from '../support/stand-ins/upstream.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -22,7 +22,7 @@ function startEcho(): Promise<Upstream> {
 }
 
 function startWithIds(upstream: Upstream, settings: object = {}): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     requestIdHeader: 'X-Request-Id',
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ match: { path: '/once' }, upstream: 'app', limits: ['once'] }, { upstream: 'app' }],

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { get } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { createCertificates } from '../../test/support/inputs/certificates.ts';
-import { startApp } from '../../test/support/instances/app.ts';
+import { startInProcess } from '../../test/support/instances/app.ts';
 import { freePort } from '../../test/support/machine/free-port.ts';
 import { startUpstream } from '../../test/support/stand-ins/upstream.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
@@ -24,7 +24,7 @@ export async function inspectInstance(): Promise<Inspection> {
   // The metrics of certificates have samples only if a listener uses TLS.
   const { ca, cert, key, remove } = await createCertificates();
   using _certificates = { [Symbol.dispose]: remove };
-  await using instance = await startApp({
+  await using instance = await startInProcess({
     tls: { certificates: [{ cert, key }] },
     peers: { listen: peer, discovery: { hosts: [peer] } },
     // The metrics of nodes have samples only with Redis, which need not be reachable.

@@ -8,7 +8,7 @@ import { validateConfig } from '../../../src/config/load-config.ts';
 import { createLimiter } from '../../../src/library/index.ts';
 import { request } from '../../support/clients/http.ts';
 import { buildMmdb, COUNTRIES } from '../../support/inputs/mmdb.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { FRAMEWORKS } from '../../support/instances/middleware.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -93,7 +93,7 @@ describe('the check of geoip', () => {
 describe('a limit', () => {
   test('counts by country, with overrides in any case', async () => {
     const overrides = [{ key: 'de', rate: '2/1h' }];
-    await using app = await startApp(gatewayWith([COUNTRIES], { key: 'country', overrides }));
+    await using app = await startInProcess(gatewayWith([COUNTRIES], { key: 'country', overrides }));
 
     assert.deepEqual(await statusesOf(app.port, '8.8.8.8', '::ffff:8.8.4.4'), [200, 429]);
     const germans = ['141.20.1.1', '141.20.1.2', '141.20.1.3'];
@@ -104,7 +104,7 @@ describe('a limit', () => {
   test('has conditions on asn and country', async () => {
     const asns = write('conditions', buildMmdb({ 8: { autonomous_system_number: 15169 } }));
     const limit = { key: 'global', match: { country: 'us' }, except: { asn: [15169] } };
-    await using app = await startApp(gatewayWith([asns, COUNTRIES], limit));
+    await using app = await startInProcess(gatewayWith([asns, COUNTRIES], limit));
 
     const clients = ['18.9.0.1', '18.9.0.1', '8.8.8.8', '141.20.1.1'];
     assert.deepEqual(await statusesOf(app.port, ...clients), [200, 429, 200, 200]);
@@ -114,7 +114,7 @@ describe('a limit', () => {
     const withAsn = (asn: number): Buffer => buildMmdb({ 8: { autonomous_system_number: asn } });
     const file = write('changing', withAsn(1));
     const overrides = [{ key: 'AS2', unlimited: true }];
-    await using app = await startApp(gatewayWith([file], { key: 'asn', overrides }));
+    await using app = await startInProcess(gatewayWith([file], { key: 'asn', overrides }));
     assert.deepEqual(await statusesOf(app.port, '8.0.0.1', '8.0.0.2'), [200, 429]);
 
     write('changing', withAsn(2));
@@ -127,7 +127,7 @@ describe('a limit', () => {
   });
 
   test('gets files that a reload adds', async () => {
-    await using app = await startApp(gatewayWith([], { key: 'ip' }));
+    await using app = await startInProcess(gatewayWith([], { key: 'ip' }));
     const listeners = { listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } };
     const config = { ...listeners, ...gatewayWith([COUNTRIES], { key: 'country' }) };
     writeFileSync(app.configFile, JSON.stringify(config));

@@ -12,7 +12,7 @@ import {
   readStepsFrom,
 } from '../../support/docs/guide.ts';
 import { readPage } from '../../support/docs/markdown.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
@@ -37,7 +37,7 @@ async function startWithProvider(file: string) {
     '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: ${PATIENCE}`,
     'https://api.example.com': provider.url,
   });
-  const { port } = stack.use(await startApp(config));
+  const { port } = stack.use(await startInProcess(config));
 
   const owned = stack.move();
   return { port, config, calls, provider, [Symbol.asyncDispose]: () => owned.disposeAsync() };
@@ -88,7 +88,7 @@ for (const { title, text } of readStepsFrom('Share the limit between instances',
   describe(`two instances after the step "${title}"`, () => {
     it('keep one rate together', async () => {
       await using first = await startWithProvider(text);
-      await using second = await startApp(first.config);
+      await using second = await startInProcess(first.config);
       const headers = { Authorization: 'Bearer a' };
 
       const ms = await timeOf(100, (index) =>

@@ -7,7 +7,7 @@ import { request } from '../../support/clients/http.ts';
 import { configOf } from '../../support/docs/guide.ts';
 import { codeOf, ROOT, readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import type { Prometheus } from '../../support/servers/prometheus.ts';
@@ -97,7 +97,7 @@ describe(GUIDE, () => {
         // On a busy machine, a window of one minute could move on during a test.
         '/1m': '/1h',
       });
-      apps.push(resources.use(await startApp({ ...config, trustedProxies: ['127.0.0.1'] })));
+      apps.push(resources.use(await startInProcess({ ...config, trustedProxies: ['127.0.0.1'] })));
     }
     const targets = apps.map(({ adminPort }) => `127.0.0.1:${adminPort}`);
     prometheus = resources.use(await startPrometheus({ targets }));

@@ -18,7 +18,7 @@ import {
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { TokenCounts } from '../../support/inputs/llm-formats.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -69,7 +69,7 @@ async function startTeam(file: string) {
     'http://127.0.0.1:8000': own.url,
     'cost: llm-price': `cost: ${COST}`,
   });
-  const app = stack.use(await startApp(config));
+  const app = stack.use(await startInProcess(config));
 
   const admin = async (method: string, path: string, record?: object) => {
     const content = record && {

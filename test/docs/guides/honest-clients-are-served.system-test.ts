@@ -10,7 +10,7 @@ import type { Reply, RequestOptions } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readFinalFile } from '../../support/docs/guide.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -128,7 +128,7 @@ async function startSite(guide: string, replacements: Fields = {}): Promise<Site
     'wait: 5s': `wait: ${PATIENCE}`,
     ...replacements,
   });
-  const app = stack.use(await startApp(config));
+  const app = stack.use(await startInProcess(config));
   // The application closes first, because Sluice waits for the requests in progress.
   stack.use(application);
 

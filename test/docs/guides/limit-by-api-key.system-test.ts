@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readFinalFile } from '../../support/docs/guide.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const FIRST_FILE = readRecipe('1. Limit each API key', GUIDES.apiKey);
@@ -15,7 +15,7 @@ async function startApi(file: string) {
   const api = stack.use(await startUpstream((_message, response) => void response.end()));
   // With a window of an hour, no quota returns while a slow machine sends the requests.
   const config = configOf(file, { 'http://127.0.0.1:3000': api.url, '/1m': '/1h' });
-  const app = stack.use(await startApp(config));
+  const app = stack.use(await startInProcess(config));
 
   /** Sends a request with each key, or without a key for `undefined`. Returns how many passed. */
   const countAllowed = async (keys: readonly (string | undefined)[]): Promise<number> => {

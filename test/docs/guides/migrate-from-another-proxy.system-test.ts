@@ -11,7 +11,7 @@ import { parse, stringify } from 'yaml';
 import { request } from '../../support/clients/http.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import type { Nginx } from '../../support/servers/nginx.ts';
@@ -43,7 +43,7 @@ after(() => application[Symbol.asyncDispose]());
 /** Starts Sluice with a route for each host, and with the limit `per-client` of a recipe. */
 function startSluice(recipe: string): Promise<RunningApp> {
   const { limits } = parse(recipe.replace(/rate: \w+\/\w+/, 'rate: 1/1d')) as { limits: object };
-  return startApp({
+  return startInProcess({
     upstreams: { app: { servers: [application.url] } },
     routes: HOSTS.map((host) => ({ match: { host }, upstream: 'app', limits: ['per-client'] })),
     limits,
@@ -54,7 +54,7 @@ function startSluice(recipe: string): Promise<RunningApp> {
 function startRoutes(recipe: string): Promise<RunningApp> {
   const slow = recipe.replaceAll(/\/1[sm]\b/g, '/1d').replaceAll('/1h', '/2d');
   const { routes, limits } = parse(slow) as { routes: object[]; limits: object };
-  return startApp({ upstreams: { app: { servers: [application.url] } }, routes, limits });
+  return startInProcess({ upstreams: { app: { servers: [application.url] } }, routes, limits });
 }
 
 /** Starts nginx with directives that end in a `location`, and with the lowest rate that it has. */

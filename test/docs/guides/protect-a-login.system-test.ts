@@ -7,7 +7,7 @@ import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readFinalFile, readStepsFrom } from '../../support/docs/guide.ts';
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
-import { startApp, startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { startInProcess, startInProcessWithForwardAuth } from '../../support/instances/app.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -49,7 +49,7 @@ async function startSite(file: string, login: Login) {
     }),
   );
   const config = configOf(file, { 'http://127.0.0.1:3000': application.url });
-  const app = stack.use(await startApp({ ...config, trustedProxies: ['127.0.0.1'] }));
+  const app = stack.use(await startInProcess({ ...config, trustedProxies: ['127.0.0.1'] }));
 
   const post = (body: string, address = ATTACKER, moreHeaders = {}): Promise<Reply> => {
     const headers = {
@@ -265,7 +265,7 @@ it('the limit for forward auth allows five attempts from each IP address', async
   const config = configOf(readFinalFile(GUIDES.login), {
     'per-address, guesses, failures, attackers': 'attempts',
   });
-  await using app = await startAppWithForwardAuth({
+  await using app = await startInProcessWithForwardAuth({
     ...config,
     limits,
     trustedProxies: ['127.0.0.1'],

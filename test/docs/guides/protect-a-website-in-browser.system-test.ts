@@ -6,7 +6,7 @@ import { it } from 'node:test';
 import { configOf, GUIDES } from '../../support/docs/guide.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { runSluice } from '../../support/instances/gateway-process.ts';
 import type { Nginx } from '../../support/servers/nginx.ts';
 import { startNginx } from '../../support/servers/nginx.ts';
@@ -25,7 +25,7 @@ function startNginxBefore(app: RunningApp): Promise<Nginx> {
 it('finds the IP address of a visitor behind nginx, whatever it forges', async () => {
   await using application = await startUpstream();
   const replacements = { 'http://127.0.0.1:3000': application.url };
-  await using app = await startApp(configOf(readRecipe(STEP, GUIDE), replacements));
+  await using app = await startInProcess(configOf(readRecipe(STEP, GUIDE), replacements));
   await using nginx = await startNginxBefore(app);
 
   const headers = { 'X-Forwarded-For': OTHER_VISITOR };

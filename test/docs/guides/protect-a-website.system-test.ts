@@ -9,7 +9,7 @@ import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readFinalFile, readStepsFrom } from '../../support/docs/guide.ts';
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { runSluice } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -61,7 +61,7 @@ async function startSite(file: string): Promise<Site> {
     else response.end();
   });
   const replacements = { 'http://127.0.0.1:3000': application.url, 'wait: 5s': 'wait: 60s' };
-  const app = stack.use(await startApp(configOf(file, replacements)));
+  const app = stack.use(await startInProcess(configOf(file, replacements)));
   // The application closes first, because Sluice waits for the requests in progress.
   stack.use(application);
 

@@ -6,7 +6,7 @@ import { describe, it } from 'node:test';
 import type { RequestOptions } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, readStepsFrom } from '../../support/docs/guide.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -27,7 +27,7 @@ async function startSite(file: string) {
     'wait: 5s': 'wait: 200s',
     '600/1m': '600/1h',
   });
-  const app = stack.use(await startApp(config));
+  const app = stack.use(await startInProcess(config));
   stack.use(application);
 
   const owned = stack.move();

@@ -13,7 +13,7 @@ import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates, withFiles } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -90,7 +90,7 @@ describe('the guides to proxying, routes, HTTPS and the client address', () => {
       // The first check is at a random time within the interval.
       .replace('/healthz', '/healthz, interval: 100ms');
     const { listen: _, tls, ...config } = parse(text) as { listen?: string; tls?: object };
-    return await startApp({ ...config, ...(tls && { tls: { ...tls, redirect } }) });
+    return await startInProcess({ ...config, ...(tls && { tls: { ...tls, redirect } }) });
   }
 
   const get = (app: RunningApp, path = '/', host = 'example.com'): Promise<Reply> =>
@@ -124,7 +124,7 @@ describe('the guides to proxying, routes, HTTPS and the client address', () => {
 
   it('Kong: counts a request without an API key by its IP address', async () => {
     const { limits } = parse(readRecipe('Kong', MIGRATION, 'yaml partial')) as { limits: object };
-    await using app = await startApp({
+    await using app = await startInProcess({
       routes: [{ respond: { status: 200 }, limits: Object.keys(limits) }],
       limits,
     });

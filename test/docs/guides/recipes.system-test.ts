@@ -14,7 +14,7 @@ import { request } from '../../support/clients/http.ts';
 import { configOf } from '../../support/docs/guide.ts';
 import { ROOT, readPage, readRecipe, readSections } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startTokenServer } from '../../support/stand-ins/token-server.ts';
 import type { Upstream } from '../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -35,7 +35,7 @@ after(() => application.close());
 /** Starts the first file of the page with the settings of a recipe, behind a load balancer. */
 function start(title: string, replacements: Record<string, string> = {}): Promise<RunningApp> {
   untested.delete(title);
-  return startApp({
+  return startInProcess({
     trustedProxies: ['127.0.0.1/32'],
     ...configOf(FIRST_FILE, { [APPLICATION_URL]: application.url, ...replacements }),
     ...configOf(readRecipe(title, PAGE.path, 'yaml partial'), replacements),
@@ -250,7 +250,7 @@ describe('the recipe for LLM tokens', () => {
   function startWith(server: { readonly url: string }): Promise<RunningApp> {
     const title = 'Limit LLM tokens';
     untested.delete(title);
-    return startApp(
+    return startInProcess(
       configOf(readRecipe(title, PAGE.path), {
         'http://127.0.0.1:8000': server.url,
         '100000/1m, 2000000/1d': '500/1m',

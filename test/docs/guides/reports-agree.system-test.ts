@@ -12,7 +12,7 @@ import { request } from '../../support/clients/http.ts';
 import { configOf, GUIDES, inMidMonth, readFinalFile } from '../../support/docs/guide.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { runSluice } from '../../support/instances/gateway-process.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -71,7 +71,7 @@ async function startGuide(guide: string, handler = respondAsModel): Promise<Runn
     'https://api.openai.com': server.url,
     'llm-price': COST,
   });
-  const app = stack.use(await startApp(config));
+  const app = stack.use(await startInProcess(config));
   const owned = stack.move();
   return { ...app, [Symbol.asyncDispose]: () => owned.disposeAsync() };
 }

@@ -17,7 +17,7 @@ import {
 import { readPage } from '../../support/docs/markdown.ts';
 import { LLM_FORMATS, totalOf } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -57,7 +57,7 @@ async function startShop(file: string, handler = respondWithStatus): Promise<Sho
     'http://127.0.0.1:3000': server.url,
     'http://127.0.0.1:8000': server.url,
   });
-  const app = stack.use(await startApp(config));
+  const app = stack.use(await startInProcess(config));
   const owned = stack.move();
   return { app, config, server, [Symbol.asyncDispose]: () => owned.disposeAsync() };
 }
@@ -199,7 +199,7 @@ for (const { title, text } of readStepsFrom('Set a monthly quota', GUIDE)) {
 
       // An instance sends all of its usage before it stops.
       await app.stop();
-      await using restarted = await startApp(shop.config);
+      await using restarted = await startInProcess(shop.config);
       const rows = await usageOf(restarted, 'monthly');
       assert.deepEqual(
         rows.map(({ key, units }) => [key, units]),
@@ -230,7 +230,7 @@ describe('the usage of a team', () => {
       now: () => systemClock.now() + offsetMs,
     });
     await app.stop();
-    await using nextMonth = await startApp(shop.config, clock);
+    await using nextMonth = await startInProcess(shop.config, clock);
     assert.deepEqual(await usageOf(nextMonth, 'monthly'), []);
     assert.equal((await usageOf(nextMonth, 'monthly', '?period=last'))[0]?.units, 1);
   });
@@ -249,7 +249,7 @@ it('the monthly quota resets on the day of its calendar, also when clocks change
     'rate: 1000/1mo': 'rate: 2/1mo',
     'timeZone: UTC, firstDay: 1': 'timeZone: Europe/Berlin, firstDay: 15',
   });
-  await using app = await startApp(config, clock);
+  await using app = await startInProcess(config, clock);
   await register(app, 'abc', FREE);
 
   const statuses: number[] = [];

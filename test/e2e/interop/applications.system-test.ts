@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { WebSocket } from 'ws';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
@@ -196,7 +196,7 @@ describe('through Sluice', () => {
       match: { host: `${name}.localhost` },
       upstream: name,
     }));
-    app = await startApp({
+    app = await startInProcess({
       upstreams: {
         ...Object.fromEntries(upstreams),
         // The guide recommends this buffer for Django. Without it, an upload of unknown length gets

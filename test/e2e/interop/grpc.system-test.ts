@@ -5,7 +5,7 @@ import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { createCertificates } from '../../support/inputs/certificates.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { end, spawnOwned } from '../../support/machine/child.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -49,7 +49,7 @@ it('a client and a server in Python use gRPC through Sluice, with TLS on both si
   const files = await createCertificates();
   t.after(() => files.remove());
   const python = await startPython(t, 'grpc_calls.py', [files.ca, files.cert, files.key]);
-  await using app = await startApp({
+  await using app = await startInProcess({
     tls: { certificates: [{ cert: files.cert, key: files.key }] },
     upstreams: {
       echo: { servers: [`https://127.0.0.1:${python.port}`], http2: true, tls: { ca: files.ca } },
@@ -77,7 +77,7 @@ it('a client and a server in Python use gRPC through Sluice, with TLS on both si
 
 it('a healthy stream does not notice calls on its channel that fail, expire or stall', async (t) => {
   const python = await startPython(t, 'grpc_failures.py');
-  await using app = await startApp({
+  await using app = await startInProcess({
     upstreams: { main: { servers: [`http://127.0.0.1:${python.port}`], http2: true } },
     routes: [{ match: { path: '/test.Failures/*' }, upstream: 'main' }],
   });

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startReadyServer } from '../../support/servers/ready-server.ts';
@@ -31,7 +31,7 @@ test('only a route can set SCRIPT_NAME, so gunicorn serves the path that rules s
     stopSignal: 'SIGQUIT',
   });
   const mounted = { match: { path: '/shop/*' }, requestHeaders: { set: { SCRIPT_NAME: '/shop' } } };
-  await using app = await startApp({
+  await using app = await startInProcess({
     // A proxy in front of Sluice may pass on the headers of a client.
     trustedProxies: ['127.0.0.1'],
     upstreams: { app: { servers: [`http://127.0.0.1:${port}`] } },

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
@@ -55,7 +55,7 @@ async function post(url: URL, body: Blob | ReadableStream): Promise<number> {
 test('an exception in uvicorn does not fail the next POST', async () => {
   const args = (port: number) => ['app:asgi', '--lifespan', 'off', '--port', String(port)];
   await using server = await startServer('uvicorn', args);
-  await using app = await startApp({
+  await using app = await startInProcess({
     upstreams: { app: { servers: [server.origin] } },
     routes: [{ upstream: 'app' }],
   });
@@ -69,7 +69,7 @@ test('an exception in uvicorn does not fail the next POST', async () => {
 test('with requestBufferBytes, the 401 that gunicorn sends early gets through', async () => {
   const args = (port: number) => ['app:wsgi', '--bind', `127.0.0.1:${port}`];
   await using server = await startServer('gunicorn', args);
-  await using app = await startApp({
+  await using app = await startInProcess({
     upstreams: { app: { servers: [server.origin], requestBufferBytes: '10MiB' } },
     routes: [{ upstream: 'app' }],
   });

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startReadyServer } from '../../support/servers/ready-server.ts';
@@ -53,7 +53,7 @@ test('surplus bytes from gunicorn do not become the response to another client',
     { method: 'GET', path: '/cached', status: 304, settings: { keepAlive: false } },
   ]) {
     await t.test(`after ${method} ${path}`, async () => {
-      await using app = await startApp({
+      await using app = await startInProcess({
         upstreams: { app: { servers: [`http://127.0.0.1:${port}`], ...settings } },
         routes: [{ upstream: 'app' }],
       });

@@ -5,7 +5,7 @@ import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { get } from 'node:http';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { spawnOwned } from '../../support/machine/child.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
@@ -52,7 +52,7 @@ describe('Unix sockets', () => {
   after(() => gunicorn[Symbol.asyncDispose]());
 
   const start = (socket: string, settings: object = {}) =>
-    startApp({
+    startInProcess({
       listen: `unix:${socket}`,
       upstreams: { app: { servers: [`unix:${app}`], preserveHost: false } },
       routes: [{ upstream: 'app', limits: ['per-client'] }],

@@ -7,7 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { rawRequest } from '../../support/clients/raw-http.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
@@ -64,7 +64,7 @@ function upgradeWith(hidden: string): string {
 
 test('uvicorn reads the body of an upgrade as a body, not as requests', async (t) => {
   await using server = await startUvicorn();
-  await using app = await startApp({
+  await using app = await startInProcess({
     upstreams: { app: { servers: [server.origin] } },
     routes: [{ upstream: 'app' }],
   });

@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startRawUpstream } from '../../support/instances/proxy.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
@@ -29,7 +29,7 @@ test('Vault lists secrets', async (t) => {
         socket.write(json('{"data":{"keys":["db","mail"]}}'));
     });
   });
-  await using app = await startApp({
+  await using app = await startInProcess({
     upstreams: { apis: { servers: [server.origin] } },
     routes: [{ match: { method: ['LIST'] }, upstream: 'apis' }],
   });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
@@ -38,7 +38,7 @@ async function postThrough(name: 'uwsgi_python3' | 'gunicorn', args: readonly st
     // SIGKILL would leave its workers running.
     stopSignal: 'SIGQUIT',
   });
-  await using app = await startApp({
+  await using app = await startInProcess({
     upstreams: { app: { servers: [`http://${address}`] } },
     routes: [{ upstream: 'app' }],
   });

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -33,7 +33,7 @@ describe('sluice quota', () => {
   it('shows the denials of all workers after a restart, and says if it cannot', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     await using old = await startGateway({ config: { ...configOf(cluster), workers: 2 } });
-    await using current = await startApp(configOf(cluster));
+    await using current = await startInProcess(configOf(cluster));
     assert.equal((await sluice(old, ['customer', 'add', '--label', 'Acme'], KEY)).code, 0);
     await eventually('the other instance to know the customer', async () => {
       const { stdout } = await sluice(current, ['quota', 'Acme']);

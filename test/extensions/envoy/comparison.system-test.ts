@@ -5,7 +5,7 @@ import { it } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import type { Envoy } from '../../support/servers/envoy.ts';
 import { startEnvoy } from '../../support/servers/envoy.ts';
@@ -94,7 +94,7 @@ async function startSluiceWith(clock: Clock, { url }: Redis): Promise<RunningApp
   const folder = temporaryFolder('rls');
   writeFileSync(join(folder, 'llm.yaml'), LIMITS['llm.yaml']);
   const rateLimitService = { listen: '127.0.0.1:0', config: folder };
-  return await startApp({ redis: { url, timeout: PATIENCE }, rateLimitService }, clock);
+  return await startInProcess({ redis: { url, timeout: PATIENCE }, rateLimitService }, clock);
 }
 
 async function statusOf({ ports: [port = 0] }: Envoy): Promise<number> {

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { sendAndResetSync } from '../../support/clients/resets.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -53,7 +53,7 @@ test('without routes, only the service listens; changed limits apply on their ow
     redis: { url: redis.url, timeout: PATIENCE },
     rateLimitService: { listen: '127.0.0.1:0', http: [`127.0.0.1:${otherPort}`], config: folder },
   };
-  await using app = await startApp(config, clock);
+  await using app = await startInProcess(config, clock);
   assert.deepEqual(await ask(app.port, 'alice', 3), [200, 200, 429]);
   assert.deepEqual(await ask(otherPort, 'alice', 1), [429]);
   const error = await new Promise((resolve) =>
@@ -80,7 +80,7 @@ test('a call is not counted if its connection was reset before it was accepted',
     redis: { url: redis.url, timeout: PATIENCE },
     rateLimitService: { listen: '127.0.0.1:0', config: folder },
   };
-  await using app = await startApp(config, clock);
+  await using app = await startInProcess(config, clock);
   const body = callFor('alice');
   const head = `POST /json HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n`;
 
@@ -106,7 +106,7 @@ test('an instance can also be a proxy, and replaces the Unix socket left by a cr
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app' }],
   };
-  await using app = await startApp(config, clock);
+  await using app = await startInProcess(config, clock);
   assert.equal((await request({ port: app.port })).status, 200);
   assert.deepEqual(await ask(port, 'alice', 2), [200, 429]);
 });
@@ -121,7 +121,7 @@ test('Redis may be on a Unix socket, and the metrics at a second path', async ()
     redis: { url: `unix:${socket}`, timeout: PATIENCE },
     rateLimitService: { listen: '127.0.0.1:0', config: folder, metricsPath: '/stats/prometheus' },
   };
-  await using app = await startApp(config, clock);
+  await using app = await startInProcess(config, clock);
   assert.deepEqual(await ask(app.port, 'alice', 2), [200, 429]);
   await eventually(
     'Redis has the counter',

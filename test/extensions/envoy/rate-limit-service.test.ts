@@ -8,7 +8,7 @@ import { request } from '../../support/clients/http.ts';
 import type { Message } from '../../support/clients/protobuf.ts';
 import { readMessage, writeMessage } from '../../support/clients/protobuf.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import type { Descriptor as EncodedDescriptor } from '../../support/servers/rate-limit-service.ts';
 import { encodeRequest } from '../../support/servers/rate-limit-service.ts';
@@ -72,7 +72,7 @@ class Service implements AsyncDisposable {
     const config = temporaryFolder('rls');
     if (limits !== '') writeFileSync(join(config, 'limits.yaml'), limits);
     const rateLimitService = { listen: '127.0.0.1:0', config, ...settings };
-    const app = await startApp(
+    const app = await startInProcess(
       { redis: { url: redis.url, timeout: PATIENCE }, rateLimitService },
       clock,
     );

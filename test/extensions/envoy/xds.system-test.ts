@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startPrometheus } from '../../support/servers/prometheus.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -32,7 +32,7 @@ async function start(t: TestContext) {
     redis: { url: redis.url, timeout: PATIENCE },
     rateLimitService: { listen: '127.0.0.1:0', xds },
   };
-  return { controlPlane, app: resources.use(await startApp(config)) };
+  return { controlPlane, app: resources.use(await startInProcess(config)) };
 }
 
 test('limits of an xDS server apply to all workers, and survive a file reload', async (t) => {

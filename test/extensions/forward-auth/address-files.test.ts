@@ -4,7 +4,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { startInProcessWithForwardAuth } from '../../support/instances/app.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 
 async function statusOf(port: number, client: string, url: string): Promise<number> {
@@ -16,7 +16,7 @@ test('a file in block applies with and without a route', async () => {
   const directory = temporaryFolder('block');
   const file = join(directory, 'block.txt');
   await writeFile(file, '203.0.113.7\n');
-  await using app = await startAppWithForwardAuth({
+  await using app = await startInProcessWithForwardAuth({
     block: [{ file }],
     routes: [{ match: { path: '/api' }, respond: {} }],
   });
@@ -29,7 +29,7 @@ test('a file in block applies with and without a route', async () => {
 });
 
 test('a trusted proxy that is in no file is not banned', async () => {
-  await using app = await startAppWithForwardAuth({
+  await using app = await startInProcessWithForwardAuth({
     trustedProxies: ['203.0.113.7'],
     routes: [{ respond: {}, limits: ['trap'] }],
     limits: { trap: { match: { path: '/.env' }, deny: true, key: 'ip', ban: '1h' } },

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { HttpConnection } from '../../support/clients/http.ts';
 import type { ForwardAuthApp } from '../../support/instances/app.ts';
-import { startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { startInProcessWithForwardAuth } from '../../support/instances/app.ts';
 
 const NGINX_BUFFER_BYTES = 4_096;
 const FOR_NGINX = '/v1/check?deniedStatus=403';
@@ -43,7 +43,7 @@ const CONFIG = {
 describe('the response header of forward auth', () => {
   let app: ForwardAuthApp;
   before(async () => {
-    app = await startAppWithForwardAuth(CONFIG);
+    app = await startInProcessWithForwardAuth(CONFIG);
   });
   after(() => app[Symbol.asyncDispose]());
 

@@ -10,7 +10,7 @@ import type { AddressInfo } from 'node:net';
 import { describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { FROM_SOURCES, startGateway } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { freePort } from '../../support/machine/free-port.ts';
@@ -48,7 +48,7 @@ describe('tracing failures', () => {
     await using upstream = await startUpstream();
     const port = await freePort();
     const tracing = { endpoint: `http://127.0.0.1:${port}`, timeout: '1s' };
-    await using gateway = await startApp(config(upstream, tracing));
+    await using gateway = await startInProcess(config(upstream, tracing));
     await serve(gateway.port, 3);
     const failed = (): Promise<number> =>
       metric(gateway.adminUrl, /^sluice_trace_spans_total\{result="failed"\}/);
@@ -70,7 +70,7 @@ describe('tracing failures', () => {
     await using collector = await startCollector({
       respond: (response) => response.writeHead(401).end(),
     });
-    await using gateway = await startApp(config(upstream, { endpoint: collector.url }));
+    await using gateway = await startInProcess(config(upstream, { endpoint: collector.url }));
     await serve(gateway.port, 1);
     await eventually('the log has the reason', () =>
       gateway.stdout().includes('"reason":"HTTP 401 Unauthorized"'),
@@ -82,7 +82,7 @@ describe('tracing failures', () => {
     await using upstream = await startUpstream();
     await using collector = await startCollector({ respond: () => {} });
     const tracing = { endpoint: collector.url, maxSpans: 10, timeout: '60s' };
-    await using gateway = await startApp(config(upstream, tracing));
+    await using gateway = await startInProcess(config(upstream, tracing));
     await serve(gateway.port, 1);
     await eventually('a batch is sent', () => collector.exports() === 1);
     await serve(gateway.port, 8);
@@ -106,7 +106,7 @@ describe('tracing failures', () => {
     await using upstream = await startUpstream();
     await using collector = await startCollector();
     await using redis = await startRedis();
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       ...config(upstream, { endpoint: collector.url }),
       redis: { url: redis.url, timeout: '1s' },
       routes: [{ upstream: 'app', limits: ['shared'] }],
@@ -146,7 +146,7 @@ describe('tracing failures', () => {
       const endpoint = `https://127.0.0.1:${(collector.address() as AddressInfo).port}/otlp/`;
       await using upstream = await startUpstream();
       const settings = config(upstream, { endpoint, timeout: '500ms' });
-      await using distrusting = await startApp(settings);
+      await using distrusting = await startInProcess(settings);
       const env = {
         OTEL_EXPORTER_OTLP_CERTIFICATE: certificates.ca,
         OTEL_EXPORTER_OTLP_HEADERS: 'x-team=shop',
@@ -170,7 +170,7 @@ describe('tracing failures', () => {
   it('remaining spans are exported at shutdown', async () => {
     await using upstream = await startUpstream();
     await using collector = await startCollector();
-    await using gateway = await startApp(config(upstream, { endpoint: collector.url }));
+    await using gateway = await startInProcess(config(upstream, { endpoint: collector.url }));
     await serve(gateway.port, 200);
     await gateway.stop();
     assert.equal(collector.spans.length, 400);

@@ -10,7 +10,7 @@ import { WebSocket, WebSocketServer } from 'ws';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -55,7 +55,7 @@ describe('tracing', { concurrency: 4 }, () => {
       socket.on('message', (data) => socket.send(data));
     });
     const dead = `http://127.0.0.1:${deadPort}`;
-    gateway = await startApp({
+    gateway = await startInProcess({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
       redis: { url: `redis://127.0.0.1:${redis.port}`, timeout: PATIENCE },

@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -46,7 +46,7 @@ describe('a key in Authorization, without plans or customers', () => {
       return [name, { key, rate: '1000/1mo', overrides, calendar: MID_MONTH }];
     });
     redis = await startRedis();
-    app = await startApp({
+    app = await startInProcess({
       redis: { url: redis.url, timeout: PATIENCE },
       routes: Object.keys(KEYS).map((name) => ({
         match: { path: `/${name}` },
@@ -134,7 +134,7 @@ describe('a budget in money', () => {
         );
       });
     });
-    await using app = await startApp({
+    await using app = await startInProcess({
       redis: { url: redis.url, timeout: PATIENCE },
       upstreams: { llm: { servers: [`http://127.0.0.1:${upstream.port}`] } },
       routes: [{ upstream: 'llm', limits: ['budget'] }],
@@ -192,7 +192,7 @@ describe('the usage list', () => {
     const quota = { rate: ['100/12h', '300/1mo'], calendar: MID_MONTH };
     const plans = { pro: { rate: '400/1mo' }, internal: { unlimited: true } };
     await using redis = await startRedis();
-    await using app = await startApp({
+    await using app = await startInProcess({
       redis: { url: redis.url, timeout: PATIENCE },
       customers: key,
       routes: [{ respond: { status: 204 }, limits: ['monthly', 'patterns', 'by-method'] }],
@@ -246,7 +246,7 @@ describe('the usage list', () => {
       { key: 'partner', rate: '70/1mo' },
     ];
     await using redis = await startRedis();
-    await using app = await startApp({
+    await using app = await startInProcess({
       redis: { url: redis.url, timeout: PATIENCE },
       routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
       limits: {

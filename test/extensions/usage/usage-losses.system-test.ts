@@ -5,7 +5,7 @@ import { gzipSync } from 'node:zlib';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -22,7 +22,7 @@ interface Usage {
 }
 
 function start(redis: Redis, settings: object = {}): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     redis: { url: redis.url, timeout: PATIENCE },
     routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
     limits: { monthly: MONTHLY },

@@ -11,7 +11,7 @@ import { destroySession } from '../../support/clients/node-http2.ts';
 import type { Certificates, KeyPair } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -27,7 +27,7 @@ describe('certificates in files', () => {
     used = { cert: join(files.dir, 'tls.crt'), key: join(files.dir, 'tls.key') };
     replace(files);
     upstream = await startUpstream();
-    app = await startApp({
+    app = await startInProcess({
       tls: { certificates: [used] },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app' }],
@@ -95,7 +95,7 @@ describe('certificates in files', () => {
   it('are replaced if a reload has added their files to the configuration', async () => {
     const first = await files.issue('first', 'IP:127.0.0.1');
     const added = await files.issue('added', 'IP:127.0.0.1');
-    await using reloaded = await startApp({
+    await using reloaded = await startInProcess({
       tls: { certificates: [first] },
       routes: [{ respond: { status: 200 } }],
     });

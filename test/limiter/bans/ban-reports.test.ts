@@ -5,14 +5,14 @@ import type { Top } from '../../../src/cli/top-table.ts';
 import { topLines } from '../../../src/cli/top-table.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 
 const TOKEN = 'a-token-long-enough';
 const BAN_MS = 600_000;
 const KEY_PATH = '/v1/limits/api/keys/secret';
 
 async function startGateway(mode: string) {
-  const app = await startApp({
+  const app = await startInProcess({
     admin: { listen: '127.0.0.1:0', token: TOKEN },
     routes: [{ respond: { status: 200 }, limits: ['api'] }],
     limits: { api: { key: 'header:x-api-key', rate: '1/1m', mode, ban: { for: '10m', after: 2 } } },

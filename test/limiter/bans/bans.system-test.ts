@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -81,7 +81,7 @@ describe('a limit of one unit that reserves nothing', () => {
       const apps = await Promise.all(
         (await prepareFleet(sharing, stack)).map(async (more) =>
           stack.use(
-            await startApp(configOf({ sharing, ...login }, { ...more, upstreams, routes })),
+            await startInProcess(configOf({ sharing, ...login }, { ...more, upstreams, routes })),
           ),
         ),
       );
@@ -102,7 +102,7 @@ describe('a ban', () => {
       const apps = await Promise.all(
         settings.map(async (more, i) => {
           const ban = i === 0 ? LIMIT.ban : NEVER_STARTS;
-          return stack.use(await startApp(configOf({ sharing, ban }, more)));
+          return stack.use(await startInProcess(configOf({ sharing, ban }, more)));
         }),
       );
       const [first, second] = apps;
@@ -120,7 +120,7 @@ describe('a ban', () => {
   it('keeps a flood away from Redis, and survives the loss of its data', async () => {
     await using redis = await startRedis();
     const settings = { redis: { url: redis.url, timeout: PATIENCE } };
-    await using app = await startApp(configOf({}, settings));
+    await using app = await startInProcess(configOf({}, settings));
     assert.equal(await sendMany(app, 'flood', 6), '200 200 denied denied banned banned');
     assert.equal(await send(app, 'other'), '200');
     assert.match(await redis.cli('keys', '*:ban*'), /^\S+$/, 'only a ban is stored');
@@ -138,7 +138,7 @@ describe('a ban', () => {
       'the ban is restored',
       async () => (await redis.cli('keys', '*:ban.*')) !== '',
     );
-    await using late = await startApp(configOf({ ban: NEVER_STARTS }, settings));
+    await using late = await startInProcess(configOf({ ban: NEVER_STARTS }, settings));
     await untilResult(late, 'flood', 'banned');
   });
 
@@ -148,8 +148,8 @@ describe('a ban', () => {
       { ban: { for: '10h', after: 1_000 } },
       { redis: { url: redis.url, timeout: PATIENCE } },
     );
-    await using app = await startApp(config);
-    await using other = await startApp(config);
+    await using app = await startInProcess(config);
+    await using other = await startInProcess(config);
     assert.doesNotMatch(await sendMany(app, 'flood', 600), /banned/);
 
     await reset(other, 'flood');
@@ -160,7 +160,7 @@ describe('a ban', () => {
 
   it('does not count denials in an outage, and stays in force', async () => {
     await using redis = await startRedis();
-    await using app = await startApp(
+    await using app = await startInProcess(
       configOf({}, { redis: { url: redis.url, timeout: PATIENCE } }),
     );
     await untilResult(app, 'flood', 'banned');

@@ -12,7 +12,7 @@ import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.
 import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Upstream } from '../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
@@ -129,7 +129,7 @@ describe('a used-up limit with match', () => {
     const limits = Object.fromEntries(
       CONDITIONS.map(([match], i) => [`limit-${i}`, { match, key: 'global', rate: '1/1d' }]),
     );
-    app = await startApp({
+    app = await startInProcess({
       upstreams: { app: { servers: [upstream.url] } },
       routes: [
         { match: { path: '/tenants/{tenant}/*' }, upstream: 'app', limits: ['tenants'] },

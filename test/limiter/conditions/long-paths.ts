@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { request } from '../../support/clients/http.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 
 /** Each function puts padding into a path that has as many readings as Sluice considers. */
 export const LONG_PATHS: readonly ((padding: string) => string)[] = [
@@ -32,7 +32,7 @@ export async function startWithRules(conditions: readonly object[]) {
     routes: [{ match: { path: '/{id}/*' }, upstream: 'app', limits: Object.keys(limits) }],
     limits,
   };
-  const { port } = resources.use(await startApp(config));
+  const { port } = resources.use(await startInProcess(config));
 
   return {
     statusOf: async (path: string, headers: Record<string, string> = {}) =>

@@ -6,7 +6,7 @@ import { topLines } from '../../../src/cli/top-table.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { Upstream } from '../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -74,7 +74,7 @@ it('a ban does not change the amount that is left of a budget', async () => {
     calendar: MID_MONTH,
     ban,
   };
-  await using app = await startApp(configOf(provider, limit));
+  await using app = await startInProcess(configOf(provider, limit));
   await chat(app);
   await leaves(app, '0.000000');
   assert.equal((await chat(app)).status, 429);
@@ -88,7 +88,10 @@ it('a large budget is exact in Redis, and is shown as money', async () => {
   await using redis = await startRedis();
   await using provider = await startProvider();
   const config = configOf(provider, { rate: '$50000/1mo', calendar: MID_MONTH });
-  await using app = await startApp({ ...config, redis: { url: redis.url, timeout: PATIENCE } });
+  await using app = await startInProcess({
+    ...config,
+    redis: { url: redis.url, timeout: PATIENCE },
+  });
 
   const reply = await chat(app);
   assert.match(
@@ -108,7 +111,9 @@ it('a large budget is exact in Redis, and is shown as money', async () => {
 
 it('a model without a price is refused, and a budget that is used up is named', async () => {
   await using provider = await startProvider();
-  await using app = await startApp(configOf(provider, { rate: '$0.003/1mo', calendar: MID_MONTH }));
+  await using app = await startInProcess(
+    configOf(provider, { rate: '$0.003/1mo', calendar: MID_MONTH }),
+  );
 
   const unpriced = await chat(app, 'invented');
   assert.equal(unpriced.status, 400);
@@ -124,7 +129,7 @@ it('a model without a price is refused, and a budget that is used up is named', 
 
 it('the admin API accepts only overrides in money that the algorithm can hold', async () => {
   await using provider = await startProvider();
-  await using app = await startApp(configOf(provider, { rate: '$5/1d' }));
+  await using app = await startInProcess(configOf(provider, { rate: '$5/1d' }));
   const override = (rate: string) => admin(app, 'PUT', '/v1/limits/budget/overrides/ann', { rate });
 
   assert.equal((await override('100/1d')).status, 400);
@@ -135,7 +140,7 @@ it('the admin API accepts only overrides in money that the algorithm can hold', 
 
 it('a reload from tokens to money keeps neither counters nor overrides', async () => {
   await using provider = await startProvider();
-  await using app = await startApp(
+  await using app = await startInProcess(
     configOf(provider, { rate: '9000/1mo', calendar: MID_MONTH, cost: 'llm-tokens' }),
   );
   await admin(app, 'PUT', '/v1/limits/budget/overrides/ann', { rate: '5000/1mo' });
@@ -152,7 +157,9 @@ it('a reload from tokens to money keeps neither counters nor overrides', async (
 
 it('a reload applies a changed price', async () => {
   await using provider = await startProvider();
-  await using app = await startApp(configOf(provider, { rate: '$1/1mo', calendar: MID_MONTH }));
+  await using app = await startInProcess(
+    configOf(provider, { rate: '$1/1mo', calendar: MID_MONTH }),
+  );
 
   writeFileSync(app.configFile, readFileSync(app.configFile, 'utf8').replace('$2.50', '$5'));
   assert.equal((await admin(app, 'POST', '/v1/reload', {})).status, 200);

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { seededRandom } from '../../../src/base/random.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import type { Redis } from '../../support/servers/redis.ts';
@@ -105,7 +105,9 @@ describe('costs that are known after the response', () => {
     settings: object,
     stack: AsyncDisposableStack,
   ): Promise<RunningApp[]> {
-    const instances = await Promise.all(Array.from({ length: count }, () => startApp(settings)));
+    const instances = await Promise.all(
+      Array.from({ length: count }, () => startInProcess(settings)),
+    );
     for (const instance of instances) stack.use(instance);
     stack.defer(() => agent.destroy());
     return instances;

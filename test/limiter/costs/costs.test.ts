@@ -7,7 +7,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -82,8 +82,8 @@ describe('costs', { concurrency: true }, () => {
         limits.map(([name, limit]) => [name, { key: 'global', rate: `${RATE}/1h`, ...limit }]),
       ),
     };
-    app = stack.use(await startApp(config));
-    behindProxy = stack.use(await startApp({ ...config, trustedProxies: ['127.0.0.1'] }));
+    app = stack.use(await startInProcess(config));
+    behindProxy = stack.use(await startInProcess({ ...config, trustedProxies: ['127.0.0.1'] }));
   });
   after(() => stack.disposeAsync());
 

@@ -5,7 +5,7 @@ import { request as httpRequest } from 'node:http';
 import { request } from '../../support/clients/http.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
@@ -67,7 +67,7 @@ export async function play(history: History, limit: object, redis: Redis): Promi
   await using provider = await startProvider();
   await using started = new AsyncDisposableStack();
   const config = configOf(limit, provider, redis);
-  const start = async (): Promise<RunningApp> => started.use(await startApp(config));
+  const start = async (): Promise<RunningApp> => started.use(await startInProcess(config));
 
   const instances = await Promise.all(Array.from({ length: INSTANCES }, start));
   const shutdowns: Promise<void>[] = [];

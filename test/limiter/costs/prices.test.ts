@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { Upstream } from '../../support/stand-ins/upstream.ts';
@@ -64,7 +64,7 @@ describe('a budget', () => {
       local: { ...budget, rate: '$1/1h', sharing: 'local' },
       strict: { ...budget, rate: '$1/1mo', calendar: MID_MONTH, reserve: 'max' },
     };
-    app = await startApp({
+    app = await startInProcess({
       redis: { url: redis.url, timeout: PATIENCE },
       upstreams: { provider: { servers: [provider.url] } },
       routes: Object.keys(limits).map((name) => ({

@@ -5,7 +5,7 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { createLimiter } from '../../../src/library/index.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -20,7 +20,7 @@ function assertExplained(reply: Reply): void {
 }
 
 it('the proxy names the missing part in the response and in the access log', async () => {
-  await using app = await startApp(CONFIG);
+  await using app = await startInProcess(CONFIG);
   assertExplained(await request({ port: app.port }));
   assertExplained(await request({ port: app.port, headers: { Accept: 'text/html' } }));
 
@@ -34,7 +34,10 @@ it('the proxy names the missing part in the response and in the access log', asy
 
 it('forward auth names it in each response, and in one warning', async () => {
   const port = await freePort();
-  await using app = await startApp({ ...CONFIG, forwardAuth: { listen: `127.0.0.1:${port}` } });
+  await using app = await startInProcess({
+    ...CONFIG,
+    forwardAuth: { listen: `127.0.0.1:${port}` },
+  });
   const headers = {
     'X-Forwarded-Method': 'GET',
     'X-Forwarded-Host': 'example.com',

@@ -5,7 +5,7 @@ import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Upstream } from '../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
@@ -68,7 +68,7 @@ describe('a browser', () => {
       upstream: 'api',
       limits: ['calls'],
     });
-    gateway = await startApp({
+    gateway = await startInProcess({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
       upstreams: { api: { servers: [api.url] } },

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -15,7 +15,7 @@ const MONTHLY = {
 
 describe('customers', () => {
   it('see their remaining quota', async () => {
-    await using app = await startApp({
+    await using app = await startInProcess({
       routes: [
         { match: { path: '/usage' }, usage: ['monthly'] },
         { respond: { status: 204 }, limits: ['monthly'] },
@@ -61,7 +61,7 @@ describe('the usage route', () => {
       { match: { path: '/usage' }, usage: names },
       { respond: { status: 204 }, limits: names },
     ];
-    return startApp({ routes, limits, ...settings });
+    return startInProcess({ routes, limits, ...settings });
   }
 
   async function quotasAt(port: number): Promise<readonly Quota[]> {

@@ -13,7 +13,7 @@ import { Attempts } from '../../../src/proxy/upstreams/attempts.ts';
 import type { RequestOptions } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
-import { logLines, startAppWithForwardAuth } from '../../support/instances/app.ts';
+import { logLines, startInProcessWithForwardAuth } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -53,7 +53,7 @@ async function start(t: TestContext, limits: Record<string, object>) {
   });
   stack.use(upstream);
 
-  const app = await startAppWithForwardAuth({
+  const app = await startInProcessWithForwardAuth({
     redis: { url: redis.url, timeout: '5s' },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', limits: Object.keys(limits) }],

@@ -11,7 +11,7 @@ import { describe, it } from 'node:test';
 import type { RequestOptions } from '../../support/clients/http.ts';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -73,7 +73,7 @@ async function start(t: TestContext, limits: object = {}, app?: object) {
     routes: [{ upstream: 'app', limits: Object.keys(allLimits) }],
     limits: allLimits,
   };
-  const instance = await startApp(config, { ...clock, every });
+  const instance = await startInProcess(config, { ...clock, every });
   t.after(() => instance[Symbol.asyncDispose]());
   const { port } = instance;
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import type { Handler } from '../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -18,7 +18,7 @@ const provider: Handler = ({ url = '' }, response) => {
 
 async function startGateway(settings: object = {}) {
   const servers = [await startUpstream(provider), await startUpstream(provider)];
-  const app = await startApp({
+  const app = await startInProcess({
     headers: 'both',
     upstreams: { provider: { servers: servers.map(({ url }) => url) } },
     routes: [{ upstream: 'provider', limits: ['provider'] }],

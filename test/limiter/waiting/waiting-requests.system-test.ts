@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startGateway } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
@@ -130,7 +130,7 @@ describe('a waiting request whose client disconnects', () => {
   };
   for (const [name, options] of Object.entries(requests)) {
     it(`leaves the queue ${name}`, async (t) => {
-      const busy = await startBusy(t, startApp);
+      const busy = await startBusy(t, startInProcess);
       const client = await busy.send(options);
       await busy.queued(1);
 
@@ -141,7 +141,7 @@ describe('a waiting request whose client disconnects', () => {
   }
 
   it('leaves the queue when its HTTP/2 stream is reset', async (t) => {
-    const busy = await startBusy(t, startApp);
+    const busy = await startBusy(t, startInProcess);
     const stream = post(connectHttp2(t, busy.port));
     stream.write('a part');
     await busy.queued(1);
@@ -152,7 +152,7 @@ describe('a waiting request whose client disconnects', () => {
   });
 
   it('leaves the queue when its body turns out to be too large', async (t) => {
-    const busy = await startBusy(t, startApp, () => ({ server: { maxBodyBytes: 4 } }));
+    const busy = await startBusy(t, startInProcess, () => ({ server: { maxBodyBytes: 4 } }));
     const client = await busy.send({ method: 'POST', headers: { 'Transfer-Encoding': 'chunked' } });
     await busy.queued(1);
 
@@ -165,7 +165,7 @@ describe('a waiting request whose client disconnects', () => {
 
 describe('a request that has waited', () => {
   it('may have a body as large as the maxBodyBytes of its route', async (t) => {
-    const busy = await startBusy(t, startApp, () => ({
+    const busy = await startBusy(t, startInProcess, () => ({
       server: { maxBodyBytes: 4 },
       routes: [{ upstream: 'app', maxBodyBytes: 5, limits: ['permit'] }],
     }));
@@ -181,7 +181,7 @@ describe('a request that has waited', () => {
   });
 
   it('is forwarded with its whole body, whatever part was read meanwhile', async (t) => {
-    const busy = await startBusy(t, startApp);
+    const busy = await startBusy(t, startInProcess);
     const sizes = [1, 100_000, 10 * MEGABYTE];
     const clients: HttpConnection[] = [];
     for (const size of sizes) {
@@ -203,7 +203,7 @@ describe('a request that has waited', () => {
   });
 
   it('gets 100 Continue only when it is allowed', async (t) => {
-    const busy = await startBusy(t, startApp);
+    const busy = await startBusy(t, startInProcess);
     const headers = { Expect: '100-continue', 'Content-Length': '4' };
     const client = await busy.send({ method: 'POST', headers });
     await busy.queued(1);
@@ -216,7 +216,7 @@ describe('a request that has waited', () => {
   });
 
   it('is upgraded, and keeps the bytes that were sent early, in their order', async (t) => {
-    const busy = await startBusy(t, startApp);
+    const busy = await startBusy(t, startInProcess);
     const client = await busy.send({ headers: UPGRADE });
     await busy.queued(1);
     for (const part of ['first,', 'second,']) {
@@ -235,7 +235,7 @@ describe('a request that has waited', () => {
   it('has all time limits ahead of it, and the wait is not logged as latency', async (t) => {
     const limitMs = 1_500;
     const timeout = `${limitMs}ms`;
-    const busy = await startBusy(t, startApp, (url) => ({
+    const busy = await startBusy(t, startInProcess, (url) => ({
       server: { requestTimeout: timeout, keepAliveTimeout: timeout, streamIdleTimeout: timeout },
       upstreams: { app: { servers: [url] }, quick: { servers: [url], timeout } },
       routes: [
@@ -269,7 +269,7 @@ describe('a request that has waited', () => {
   });
 
   it('still gets a 408 if it then sends nothing', async (t) => {
-    const busy = await startBusy(t, startApp, () => ({ server: { requestTimeout: '1s' } }));
+    const busy = await startBusy(t, startInProcess, () => ({ server: { requestTimeout: '1s' } }));
     const client = await busy.send({ method: 'POST', headers: { 'Content-Length': '4' } });
     await busy.queued(1);
 
@@ -280,7 +280,9 @@ describe('a request that has waited', () => {
 
 describe('waiting requests', () => {
   it('count in the connections of their client', async (t) => {
-    const busy = await startBusy(t, startApp, () => ({ server: { maxConnectionsPerClient: 2 } }));
+    const busy = await startBusy(t, startInProcess, () => ({
+      server: { maxConnectionsPerClient: 2 },
+    }));
     const waiting = await busy.send();
     await busy.queued(1);
     assert.equal((await request({ port: busy.port })).status, 503);
@@ -290,7 +292,7 @@ describe('waiting requests', () => {
   });
 
   it('do not stall the other uploads of their HTTP/2 connection', async (t) => {
-    const busy = await startBusy(t, startApp);
+    const busy = await startBusy(t, startInProcess);
     const session = connectHttp2(t, busy.port);
     const results = Array.from({ length: 6 }, () =>
       resultOf(post(session).end(Buffer.alloc(MEGABYTE))),
@@ -310,7 +312,7 @@ describe('a reload while a request waits', () => {
   };
   for (const [name, changes] of Object.entries(servedAfter)) {
     it(`serves it after ${name}`, async (t) => {
-      const busy = await startBusy(t, startApp);
+      const busy = await startBusy(t, startInProcess);
       const headers = { 'Content-Type': 'application/json' };
       const client = await busy.send({ method: 'POST', headers, body: '{"user":"a"}' });
       await busy.queued(1);
@@ -322,7 +324,7 @@ describe('a reload while a request waits', () => {
   }
 
   it('keeps the order, and forwards to the new upstream', async (t) => {
-    const busy = await startBusy(t, startApp);
+    const busy = await startBusy(t, startInProcess);
     const other = await startHoldingUpstream(t);
     const paths = ['/1', '/2', '/3'];
     const clients: HttpConnection[] = [];
@@ -339,7 +341,7 @@ describe('a reload while a request waits', () => {
   });
 
   it('denies it after the removal of wait', async (t) => {
-    const busy = await startBusy(t, startApp);
+    const busy = await startBusy(t, startInProcess);
     const client = await busy.send();
     await busy.queued(1);
 
@@ -359,7 +361,7 @@ describe('a reload while a request waits', () => {
       ],
       limits: { closed: { deny: true, match: { method: 'GET' } }, permit },
     });
-    const busy = await startBusy(t, startApp, () => configOf('old', PERMIT));
+    const busy = await startBusy(t, startInProcess, () => configOf('old', PERMIT));
     const client = await busy.send();
     await busy.queued(1);
 
@@ -371,7 +373,7 @@ describe('a reload while a request waits', () => {
 
   it('responds with 404 after the removal of its route', async (t) => {
     const responseHeaders = { set: { 'X-Route': 'removed' } };
-    const busy = await startBusy(t, startApp, () => ({
+    const busy = await startBusy(t, startInProcess, () => ({
       routes: [{ upstream: 'app', responseHeaders, limits: ['permit'] }],
     }));
     const client = await busy.send();
@@ -388,7 +390,7 @@ describe('a reload while a request waits', () => {
 
   it('gives a plain 404 to a request whose route is removed before its body arrives', async (t) => {
     const responseHeaders = { set: { 'X-Route': 'removed' } };
-    const busy = await startBusy(t, startApp, () => ({
+    const busy = await startBusy(t, startInProcess, () => ({
       routes: [{ upstream: 'app', responseHeaders, limits: ['permit', 'user'] }],
       limits: { permit: PERMIT, user: { key: 'body:user', rate: '9/1h' } },
     }));
@@ -411,7 +413,7 @@ describe('a reload while a request waits', () => {
 
 describe('a shutdown while a request waits', () => {
   it('serves the request if the limit has room in time', async (t) => {
-    const busy = await startBusy(t, startApp, () => ({ shutdownTimeout: '1m' }));
+    const busy = await startBusy(t, startInProcess, () => ({ shutdownTimeout: '1m' }));
     const client = await busy.send();
     await busy.queued(1);
 
@@ -423,7 +425,7 @@ describe('a shutdown while a request waits', () => {
   });
 
   it('responds even without a shutdownTimeout', async (t) => {
-    const busy = await startBusy(t, startApp, () => ({ shutdownTimeout: 0 }));
+    const busy = await startBusy(t, startInProcess, () => ({ shutdownTimeout: 0 }));
     const client = await busy.send();
     await busy.queued(1);
 

@@ -18,7 +18,7 @@ import { MemoryGauge } from '../../../src/overload/memory-gauge.ts';
 import { formatRequest, request } from '../../support/clients/http.ts';
 import { destroySession, openSession } from '../../support/clients/node-http2.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import type { GatewayOptions } from '../../support/instances/proxy.ts';
 import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
@@ -88,7 +88,7 @@ async function start(t: TestContext, options: Options = {}) {
     ...options.tokens,
   };
   const limits = { tokens, ...options.limits };
-  const app = await startApp({
+  const app = await startInProcess({
     log: { access: 1 },
     upstreams: { llm: { servers: [origin], usageTimeout: '10m', ...options.upstream } },
     routes: [{ upstream: 'llm', limits: Object.keys(limits) }],

@@ -15,7 +15,7 @@ import { request } from '../../support/clients/http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Report {
@@ -89,7 +89,7 @@ describe('a failed upstream', () => {
       upstream,
       match: { path: `/${upstream}` },
     }));
-    gateway = await startApp({ log: { level: 'info' }, upstreams, routes });
+    gateway = await startInProcess({ log: { level: 'info' }, upstreams, routes });
     for (const name of Object.keys(CAUSES)) {
       const response = await request({ port: gateway.port, path: `/${name}` }).catch(
         () => undefined,

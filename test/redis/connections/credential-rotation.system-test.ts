@@ -7,7 +7,7 @@ import { request } from '../../support/clients/http.ts';
 import type { Certificates, KeyPair } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import type { Redis } from '../../support/servers/redis.ts';
@@ -35,7 +35,7 @@ after(async () => {
 
 /** Without its store, this instance answers with 503. */
 function start(stores: object): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     log: { access: 'off' },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', limits: ['l'] }],

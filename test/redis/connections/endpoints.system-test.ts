@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startRedisProxy } from '../../support/servers/envoy.ts';
@@ -78,7 +78,7 @@ describe('shards behind one address', () => {
     const [node] = cluster.nodes;
     assert.ok(node !== undefined);
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(node.port, upstream.url));
+    await using gateway = await startInProcess(config(node.port, upstream.url));
 
     await assertExact(gateway);
     assert.ok(hasLogged(gateway, SHARDS_MESSAGE));
@@ -90,7 +90,7 @@ describe('shards behind one address', () => {
     const port = await freePort();
     stack.use(await proxyFor(shards, port, true));
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(port, upstream.url));
+    await using gateway = await startInProcess(config(port, upstream.url));
 
     await assertExact(gateway);
     await assertStoredOnce(shards);
@@ -101,7 +101,7 @@ describe('shards behind one address', () => {
     const port = await freePort();
     stack.use(await proxyFor(await startShards(stack, 2), port, false));
 
-    await assert.rejects(startApp(config(port, 'http://127.0.0.1:9')), TAGS_MESSAGE);
+    await assert.rejects(startInProcess(config(port, 'http://127.0.0.1:9')), TAGS_MESSAGE);
   });
 
   it('Envoy with one shard needs neither hash tags nor separate calls', async () => {
@@ -109,7 +109,7 @@ describe('shards behind one address', () => {
     const port = await freePort();
     stack.use(await proxyFor(await startShards(stack, 1), port, false));
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(port, upstream.url));
+    await using gateway = await startInProcess(config(port, upstream.url));
 
     await assertExact(gateway);
     assert.ok(!hasLogged(gateway, SHARDS_MESSAGE));
@@ -120,7 +120,7 @@ describe('shards behind one address', () => {
     const shards = await startShards(stack, 2);
     const port = await freePort();
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(port, upstream.url));
+    await using gateway = await startInProcess(config(port, upstream.url));
     for (let i = 0; i < CUSTOMERS; i++) assert.equal(await statusOf(gateway, `early${i}`), 200);
 
     const withoutTags = stack.use(await proxyFor(shards, port, false));

@@ -13,7 +13,7 @@ import { setDefaultCACertificates } from 'node:tls';
 import { request } from '../../support/clients/http.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -243,7 +243,7 @@ async function assertSurvives(dependency: Dependency, fault: Fault): Promise<voi
     fronts.push(stack.use(opened));
     return opened;
   });
-  await using app = await startApp({
+  await using app = await startInProcess({
     log: { access: 'off' },
     upstreams: { app: { servers: [upstream.url] } },
     routes: [{ upstream: 'app', limits: ['l'] }],

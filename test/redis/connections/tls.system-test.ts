@@ -5,7 +5,7 @@ import { request } from '../../support/clients/http.ts';
 import type { Certificates, KeyPair } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import type { Redis } from '../../support/servers/redis.ts';
@@ -44,7 +44,7 @@ describe('Redis over TLS', () => {
   }
 
   const start = (redis: object): Promise<RunningApp> =>
-    startApp({
+    startInProcess({
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
       log: { access: 'off' },

@@ -11,7 +11,7 @@ import { after, before, describe, it } from 'node:test';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { readAclRule } from '../../support/docs/redis-acl-rule.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type { Redis } from '../../support/servers/redis.ts';
@@ -36,7 +36,7 @@ const configOf = (redis: object): object => ({
   limits: { 'per-key': { key: 'header:authorization', rate: '5/1h' } },
 });
 
-const start = (redis: object) => startApp(configOf(redis));
+const start = (redis: object) => startInProcess(configOf(redis));
 
 async function startAndStop(redis: object): Promise<void> {
   await using _app = await start(redis);

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -18,7 +18,7 @@ const CLIENTS = Array.from({ length: 20 }, (_, index) => `client-${index}`);
 const QUIET_HEARTBEATS = 4;
 
 function start(address: object): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     redis: { ...address, timeout: '5s' },
     routes: [{ respond: { status: 204 }, limits: ['monthly'] }],
     limits: { monthly: { key: 'header:x-api-key', rate: `${QUOTA}/1mo`, calendar: MID_MONTH } },

@@ -1,7 +1,7 @@
 /** An operator can see in the log under which prefix an instance keeps its keys in Redis. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisSentinel } from '../../support/servers/redis-sentinel.ts';
@@ -10,7 +10,7 @@ import { PATIENCE } from '../../support/time/patience.ts';
 
 /** Starts an instance, and expects one line with its prefix after `onStarted` has run. */
 async function assertLogsPrefix(redis: object, onStarted = async () => {}): Promise<void> {
-  await using app = await startApp({
+  await using app = await startInProcess({
     redis: { ...redis, keyPrefix: 'shop', timeout: PATIENCE },
     routes: [{ respond: {}, limits: ['api'] }],
     limits: { api: { key: 'ip', rate: '1/1h' } },

@@ -7,7 +7,7 @@ import { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -38,7 +38,7 @@ describe('an instance that is paused for longer than redis.timeout', () => {
     for (const moment of ['before', 'after'] as const) {
       it(`answers ${path} if the pause comes ${moment} the write to Redis`, async (t) => {
         await using redis = await startRedis();
-        await using app = await startApp({
+        await using app = await startInProcess({
           redis: { url: redis.url, timeout: `${TIMEOUT_MS}ms` },
           routes: [
             { match: { path: '/usage' }, usage: ['quota'] },

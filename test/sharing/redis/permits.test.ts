@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { formatRequest, HttpConnection } from '../../support/clients/http.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -34,7 +34,7 @@ it('three instances never exceed max requests in progress when Redis restarts em
   };
   await using started = new AsyncDisposableStack();
   const gateways = await Promise.all(
-    [0, 1, 2].map(async () => started.use(await startApp(config))),
+    [0, 1, 2].map(async () => started.use(await startInProcess(config))),
   );
 
   /**

@@ -1,7 +1,7 @@
 /** Instances in the test process that keep their counters in Redis or at leaders. */
 import assert from 'node:assert/strict';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -25,7 +25,7 @@ export async function startFleet(store: Store, config: object): Promise<Fleet> {
   await using stack = new AsyncDisposableStack();
   const settings = await startStore(store, stack);
   const start = async (own: object): Promise<RunningApp> =>
-    stack.use(await startApp({ log: LOG, ...own, ...config }));
+    stack.use(await startInProcess({ log: LOG, ...own, ...config }));
   const apps = await Promise.all([start(settings[0]), start(settings[1])]);
   if (store === 'leaders') await eventually('both instances lead', () => leadTogether(apps));
 
@@ -35,7 +35,7 @@ export async function startFleet(store: Store, config: object): Promise<Fleet> {
 
 /** Starts one instance with this configuration on a cluster that the test controls. */
 export function startAppOn(cluster: RedisCluster, config: object): Promise<RunningApp> {
-  return startApp({ log: LOG, ...clusterSettings(cluster), ...config });
+  return startInProcess({ log: LOG, ...clusterSettings(cluster), ...config });
 }
 
 function clusterSettings({ nodes }: RedisCluster): object {

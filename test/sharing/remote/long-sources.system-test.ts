@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test';
 import { validateConfig } from '../../../src/config/load-config.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
-import { startApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { callAdmin, startPeerFleet } from '../../support/instances/peer-fleet.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
@@ -94,7 +94,7 @@ describe('a key with long sources', () => {
   it('has a counter, a usage row and an override in Redis, and is logged in full', async () => {
     await using redis = await startRedis();
     const { limits, config } = limitsFor(['redis'], MONTHLY);
-    await using app = await startApp({
+    await using app = await startInProcess({
       ...config,
       log: { access: 1 },
       redis: { url: redis.url, timeout: PATIENCE },
@@ -122,12 +122,12 @@ describe('a key with long sources', () => {
     const data = temporaryFolder('data');
     const { limits, config } = limitsFor(['local'], MONTHLY);
     {
-      await using first = await startApp({ ...config, data });
+      await using first = await startInProcess({ ...config, data });
       assert.equal(await send(first), 200);
       await first.stop();
     }
 
-    await using second = await startApp({ ...config, data });
+    await using second = await startInProcess({ ...config, data });
     for (const { name, id } of limits) {
       const path = `/v1/limits/${name}/keys/${encodeURIComponent(id)}`;
       assert.match((await request({ port: second.adminPort, path })).text(), /"remaining":0/);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { logLines, startApp } from '../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -30,7 +30,7 @@ async function startRequest(redisArgs: readonly string[]) {
     routes: [{ upstream: 'app', limits: ['quota'] }],
     limits: { quota: { ...quota, sharing: 'redis', calendar: MID_MONTH } },
   };
-  const gateway = stack.use(await startApp(config));
+  const gateway = stack.use(await startInProcess(config));
 
   const reply = request({ port: gateway.port });
   const response = await arrived.promise;

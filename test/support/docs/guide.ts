@@ -55,7 +55,7 @@ export function inMidMonth(file: string): string {
 }
 
 /**
- * Returns the settings of a file for `startApp`, which then chooses the port.
+ * Returns the settings of a file for `startInProcess`, which then chooses the port.
  * @param replacements the texts that differ in a test, such as the URLs of servers
  */
 export function configOf(file: string, replacements: Readonly<Record<string, string>>): object {

@@ -2,6 +2,7 @@
  * Runs an instance inside the test process, which saves the second of CPU time that a separate
  * process needs.
  */
+
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Clock } from '../../../src/base/clock.ts';
@@ -43,7 +44,10 @@ export function logLines({
 process.env['SLUICE_WARM_UP'] = 'off';
 
 /** Starts an instance. It uses free ports of 127.0.0.1 unless the configuration sets them. */
-export async function startApp(config: object, clock: Clock = systemClock): Promise<RunningApp> {
+export async function startInProcess(
+  config: object,
+  clock: Clock = systemClock,
+): Promise<RunningApp> {
   const folder = temporaryFolder('app');
   const file = join(folder, 'sluice.yaml');
   const logFile = join(folder, 'log');
@@ -105,12 +109,12 @@ export interface ForwardAuthApp extends RunningApp {
   readonly forwardAuthPort: number;
 }
 
-/** Like {@link startApp}, but also listens for forward auth, on a free port. */
-export async function startAppWithForwardAuth(
+/** Like {@link startInProcess}, but also listens for forward auth, on a free port. */
+export async function startInProcessWithForwardAuth(
   config: object,
   clock?: Clock,
 ): Promise<ForwardAuthApp> {
   const forwardAuthPort = await freePort();
   const forwardAuth = { listen: `127.0.0.1:${forwardAuthPort}` };
-  return { ...(await startApp({ ...config, forwardAuth }, clock)), forwardAuthPort };
+  return { ...(await startInProcess({ ...config, forwardAuth }, clock)), forwardAuthPort };
 }

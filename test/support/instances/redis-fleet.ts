@@ -5,7 +5,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { PATIENCE } from '../time/patience.ts';
 import { systemClockWith } from '../time/system-clock-with.ts';
 import type { RunningApp } from './app.ts';
-import { startApp } from './app.ts';
+import { startInProcess } from './app.ts';
 
 export interface Answer {
   readonly status: number;
@@ -57,7 +57,7 @@ export async function startFleet(options: FleetOptions): Promise<Fleet> {
   const gateways = await Promise.all(
     Array.from({ length: count }, (_, i) => {
       const offset = options.clockOffsets?.[i] ?? 0;
-      return startApp(
+      return startInProcess(
         config,
         options.clock ?? systemClockWith({ now: () => systemClock.now() + offset }),
       );

@@ -1,6 +1,6 @@
 /** A whole instance, for tests that change records and then send real requests. */
 import { request } from '../clients/http.ts';
-import { startApp } from './app.ts';
+import { startInProcess } from './app.ts';
 
 /** A route that accepts only customers, which are identified by their API key. */
 export const SHOP = {
@@ -12,8 +12,8 @@ export const SHOP = {
 };
 
 /** Starts an instance. `admin` calls its admin API, and `statusOf` sends a request with a key. */
-export async function startInstance(config: Parameters<typeof startApp>[0] = SHOP) {
-  const app = await startApp(config);
+export async function startInstance(config: Parameters<typeof startInProcess>[0] = SHOP) {
+  const app = await startInProcess(config);
   return {
     app,
     admin: (method: string, path: string, body?: object) =>

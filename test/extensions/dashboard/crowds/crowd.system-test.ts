@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import type { ShownCrowd } from '../../../../src/cli/crowd-table.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { runSluice, startGateway } from '../../../support/instances/gateway-process.ts';
 import { metric } from '../../../support/instances/metrics.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
@@ -40,7 +40,7 @@ async function read<T>(url: string): Promise<T> {
 describe('a crowd of clients', () => {
   it('is a notice on the dashboard, whose link leads to the recipe', async () => {
     await using browser = await startBrowser();
-    await using gateway = await startApp(CONFIG);
+    await using gateway = await startInProcess(CONFIG);
     await using opened = await openPage(browser, `${gateway.adminUrl}/#/clients`);
     const { page, errors } = opened;
     await visit(gateway.port, 5, 'Mozilla/5.0');
@@ -70,7 +70,7 @@ describe('a crowd of clients', () => {
     await using _redis = { [Symbol.asyncDispose]: () => redis.stop() };
     const config = { ...CONFIG, redis: { url: redis.url, timeout: PATIENCE } };
     await using withWorkers = await startGateway({ config: { ...config, workers: 2 } });
-    await using other = await startApp(config);
+    await using other = await startInProcess(config);
     await visit(withWorkers.port, 40, SCRAPER);
     await visit(withWorkers.port, 40, SCRAPER);
     await visit(other.port, 60, SCRAPER);

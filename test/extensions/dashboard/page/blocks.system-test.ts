@@ -6,7 +6,7 @@ import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const BOT =
@@ -17,7 +17,7 @@ const ONCALL = 'the-token-of-the-person-on-call';
 const READER = 'the-token-of-a-reader';
 
 function start(config: object = {}): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     admin: { listen: '127.0.0.1:0' },
     trustedProxies: ['127.0.0.1'],
     routes: [{ respond: {}, limits: ['per-client'] }],

@@ -7,12 +7,12 @@ import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 /** Starts an instance with one limit, which all requests use. */
 function startWith(limit: object, route: object = {}): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     admin: { listen: '127.0.0.1:0' },
     routes: [{ respond: {}, limits: ['api'], ...route }],
     limits: { api: { key: 'header:x-api-key', ...limit } },

@@ -6,7 +6,7 @@ import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { runSluice } from '../../../support/instances/gateway-process.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -72,8 +72,8 @@ describe('the labels of the dashboard', () => {
         exports: { key: API_KEY, rate: '1/1h', plans: { other: { rate: '2/1h' } } },
       },
     };
-    await using idle = await startApp(config);
-    await using busy = await startApp(config);
+    await using idle = await startInProcess(config);
+    await using busy = await startInProcess(config);
     await register(busy, 'ada', { label: 'ACME', team: 'acme', plan: 'paid' });
     // The limit `api` does not have this plan, so its own rate applies.
     await register(busy, 'bob', { team: '<i>hobby', plan: 'other' });
@@ -115,7 +115,7 @@ describe('the labels of the dashboard', () => {
   });
 
   it('give each client one row, and keep two keys of one customer apart', async () => {
-    await using app = await startApp({
+    await using app = await startInProcess({
       ...ADMIN,
       customers: API_KEY,
       routes: [
@@ -146,7 +146,7 @@ describe('the labels of the dashboard', () => {
 
   it('find one address in keys of two notations, but not in a value that looks alike', async () => {
     const rate = '1/1h';
-    await using app = await startApp({
+    await using app = await startInProcess({
       ...ADMIN,
       routes: [
         { match: { path: '/a' }, respond: {}, limits: ['a'] },

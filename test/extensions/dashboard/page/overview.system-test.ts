@@ -5,7 +5,7 @@ import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE } from '../../../support/time/patience.ts';
@@ -43,7 +43,7 @@ describe('the overview of the dashboard', () => {
   after(() => browser.close());
 
   it('says that it is connecting until the first data arrives', async () => {
-    await using gateway = await startApp({ ...LISTENERS, routes: [{ respond: {} }] });
+    await using gateway = await startInProcess({ ...LISTENERS, routes: [{ respond: {} }] });
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page } = watched;
     const release = Promise.withResolvers<void>();
@@ -59,7 +59,7 @@ describe('the overview of the dashboard', () => {
 
   it('counts each throttled request of a client once', async () => {
     const limit = { key: 'ip', rate: '1/1h' };
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       ...LISTENERS,
       routes: [
         { match: { path: '/a' }, respond: {}, limits: ['a'] },
@@ -81,7 +81,7 @@ describe('the overview of the dashboard', () => {
   });
 
   it('says in its first line when many requests are throttled, without an alarm', async () => {
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       ...LISTENERS,
       routes: [{ respond: {}, limits: ['api'] }],
       limits: { api: { key: 'ip', rate: '19/1h' } },
@@ -102,7 +102,7 @@ describe('the overview of the dashboard', () => {
   });
 
   it('shows what a limit in shadow mode would do, without calling it a problem', async () => {
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       ...LISTENERS,
       routes: [{ respond: {}, limits: ['trial'] }],
       limits: { trial: { key: 'ip', rate: '21/1h', ban: '1h', mode: 'shadow' } },
@@ -129,7 +129,7 @@ describe('the overview of the dashboard', () => {
   it('keeps real throttling apart from many limits in shadow mode', async () => {
     const names = Array.from({ length: 13 }, (_, i) => `copy-${i}`);
     const copy = { key: 'ip', rate: '2/1h', mode: 'shadow' };
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       ...LISTENERS,
       routes: [
         { match: { path: '/login' }, respond: {}, limits: ['login'] },
@@ -155,7 +155,7 @@ describe('the overview of the dashboard', () => {
   });
 
   it('shows only the wait below a wide chart if there is nothing to compare', async () => {
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       ...LISTENERS,
       routes: [{ respond: {}, limits: ['api'] }],
       limits: { api: { key: 'ip', rate: '1/1s', algorithm: 'token-bucket', wait: '3s' } },
@@ -182,7 +182,7 @@ describe('the overview of the dashboard', () => {
 
   it('charts the latency of Redis, and shades an outage', async () => {
     await using redis = await startRedis();
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       ...LISTENERS,
       redis: { url: redis.url, timeout: PATIENCE },
       routes: [{ respond: {}, limits: ['api'] }],
@@ -207,7 +207,7 @@ describe('the overview of the dashboard', () => {
   it('compares the latency of two strategies', async (t) => {
     const redis = await startRedis();
     t.after(() => redis.stop());
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       ...LISTENERS,
       redis: { url: redis.url, timeout: PATIENCE },
       routes: [{ respond: {}, limits: ['shared', 'own'] }],
@@ -256,8 +256,8 @@ describe('the overview of the dashboard', () => {
       routes: [{ respond: {}, limits: ['api'] }],
       limits: { api: { key: 'ip', rate: '5/1h' } },
     };
-    await using idle = await startApp(config);
-    await using busy = await startApp(config);
+    await using idle = await startInProcess(config);
+    await using busy = await startInProcess(config);
     await using watched = await openPage(browser, idle.adminUrl);
     const { page, errors } = watched;
     for (let i = 0; i < 20; i++) await request({ port: busy.port });

@@ -12,7 +12,7 @@ import type { PageOptions } from '../../../support/clients/browser.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import type { Upstream } from '../../../support/stand-ins/upstream.ts';
@@ -66,8 +66,8 @@ describe('the dashboard', () => {
         monthly: { key: 'ip', rate: ['900/1m', '1000/1mo'], calendar: MID_MONTH },
       },
     };
-    gateway = await startApp(config);
-    other = await startApp(config);
+    gateway = await startInProcess(config);
+    other = await startInProcess(config);
     await request({
       method: 'PUT',
       port: gateway.adminPort,
@@ -393,7 +393,7 @@ describe('the dashboard', () => {
   it('marks the size of the fleet as outdated before the circuit breaker opens', async () => {
     // Without requests, no check fails, so the circuit stays closed.
     await using ownRedis = await startRedis();
-    await using idle = await startApp({
+    await using idle = await startInProcess({
       redis: { url: ownRedis.url, timeout: PATIENCE },
       routes: [{ respond: { body: 'ok' }, limits: ['l'] }],
       limits: { l: { key: 'ip', rate: '5/1m' } },
@@ -417,13 +417,13 @@ describe('the dashboard', () => {
       routes: [{ upstream: 'app', limits: ['l'] }],
       limits: { l: { key: 'ip', rate: '5/1m' } },
     };
-    await using locked = await startApp(config);
+    await using locked = await startInProcess(config);
     const outside = await request({ port: locked.adminPort });
     assert.deepEqual(
       [outside.status, outside.header('www-authenticate')?.split(' ')[0]],
       [401, 'Basic'],
     );
-    await using proxy = await startApp({
+    await using proxy = await startInProcess({
       upstreams: { admin: { servers: [locked.adminUrl] } },
       routes: [{ match: { path: '/ops/sluice/*' }, upstream: 'admin', replacePrefix: '/' }],
     });
@@ -450,7 +450,7 @@ describe('the dashboard', () => {
       response.writeHead(200, { 'content-type': 'application/json' });
       response.write('{"version":', () => response.socket?.end());
     });
-    await using idle = await startApp({ routes: [{ respond: { body: 'ok' } }] });
+    await using idle = await startInProcess({ routes: [{ respond: { body: 'ok' } }] });
     await using watched = await openPage(browser, idle.adminUrl);
     const { page } = watched;
     await eventually('live', async () => (await textOf(page, '#link')) === 'live');
@@ -472,7 +472,7 @@ describe('the dashboard', () => {
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app' }],
     });
-    await using going = await startApp(config(0));
+    await using going = await startInProcess(config(0));
     await using watched = await openPage(browser, going.adminUrl);
     const { page } = watched;
     await eventually('live', async () => (await textOf(page, '#link')) === 'live');
@@ -482,7 +482,7 @@ describe('the dashboard', () => {
         await textOf(page, '#status'),
       ),
     );
-    await using _back = await startApp(config(going.adminPort));
+    await using _back = await startInProcess(config(going.adminPort));
     await eventually('live again', async () => (await textOf(page, '#link')) === 'live');
   });
 });

@@ -7,7 +7,7 @@ import { parse, stringify } from 'yaml';
 import type { Snapshot } from '../../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 
 const PHONE = { viewport: { width: 360, height: 740 } };
@@ -34,7 +34,7 @@ describe('the dashboard on a phone', () => {
 
   it('shows an overload in full, and folds the slow upstream that it can cause', async () => {
     await using upstream = await startUpstream();
-    await using app = await startApp({
+    await using app = await startInProcess({
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app' }],
     });
@@ -64,7 +64,7 @@ describe('the dashboard on a phone', () => {
 
   it('puts a slow upstream before a valid file that requires a restart', async () => {
     await using upstream = await startUpstream();
-    await using app = await startApp({
+    await using app = await startInProcess({
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app', limits: ['api'] }],
       limits: { api: { key: 'ip', rate: '5/1h' } },
@@ -91,7 +91,7 @@ describe('the dashboard on a phone', () => {
   });
 
   it('does not cut off IP addresses', async () => {
-    await using app = await startApp({
+    await using app = await startInProcess({
       trustedProxies: ['127.0.0.1'],
       routes: [{ respond: { body: 'ok' }, limits: ['login'] }],
       limits: { login: { key: 'ip', rate: '1/1h' } },

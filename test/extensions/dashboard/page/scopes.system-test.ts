@@ -6,7 +6,7 @@ import type { BrowserPage } from '../../../support/clients/browser.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 
 const READER = 'the-token-of-a-reader';
 const ONCALL = 'the-token-of-the-person-on-call';
@@ -26,7 +26,7 @@ describe('scopes on the dashboard', () => {
 
   before(async () => {
     browser = await startBrowser();
-    app = await startApp({
+    app = await startInProcess({
       admin: {
         listen: '127.0.0.1:0',
         token: OWNER,

@@ -7,7 +7,7 @@ import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
@@ -15,7 +15,7 @@ const KEY = 'sk.live-Secret';
 
 /** Starts an instance on which Acme Corp is banned, and Acme staging has sent nothing. */
 async function startWithCustomers(settings: object = {}): Promise<RunningApp> {
-  const app = await startApp({
+  const app = await startInProcess({
     ...settings,
     log: { level: 'debug' },
     customers: 'header:x-api-key',

@@ -6,7 +6,7 @@ import { Metrics } from '../../../../src/telemetry/metrics/metrics.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { startAdmin } from '../../../support/instances/admin-server.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startGateway } from '../../../support/instances/gateway-process.ts';
 import { metric } from '../../../support/instances/metrics.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
@@ -68,7 +68,7 @@ describe('the shards on the dashboard', () => {
     const [first, second, third] = cluster.nodes;
     assert(first && second && third);
     await first.kill9();
-    await using app = await startApp(configFor(cluster));
+    await using app = await startInProcess(configFor(cluster));
     await using opened = await openPage(browser, app.adminUrl);
     const { page } = opened;
 
@@ -93,7 +93,7 @@ describe('the shards on the dashboard', () => {
     for (const node of cluster.nodes) {
       await node.cli('CONFIG', 'SET', 'cluster-require-full-coverage', 'yes');
     }
-    await using app = await startApp(configFor(cluster));
+    await using app = await startInProcess(configFor(cluster));
     await using opened = await openPage(browser, app.adminUrl);
     const { page } = opened;
     await openView(page, 'Fleet');
@@ -121,7 +121,7 @@ describe('the shards on the dashboard', () => {
     const owner = await shardOfRecords(cluster);
     const other = cluster.nodes.find((node) => node !== owner);
     assert(other);
-    await using app = await startApp(configFor(cluster));
+    await using app = await startInProcess(configFor(cluster));
     await using opened = await openPage(browser, `${app.adminUrl}/#/fleet`);
     const { page } = opened;
     await shows(page, '#store', /Key prefix shop/);
@@ -137,7 +137,7 @@ describe('the shards on the dashboard', () => {
   it('says that customers get the default rate if it started without their shard', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     await (await shardOfRecords(cluster)).kill9();
-    await using app = await startApp(configFor(cluster));
+    await using app = await startInProcess(configFor(cluster));
     await using opened = await openPage(browser, app.adminUrl);
     const { page } = opened;
 

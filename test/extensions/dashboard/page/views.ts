@@ -5,7 +5,7 @@ import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 
 const TOKEN = 'a-token-long-enough';
 export const httpCredentials = { username: 'me', password: TOKEN };
@@ -13,7 +13,7 @@ export const httpCredentials = { username: 'me', password: TOKEN };
 /** Starts an instance in which the path `/N` has the limit `limit-N`. */
 export function startWithLimits(length: number): Promise<RunningApp> {
   const names = Array.from({ length }, (_, i) => `limit-${i}`);
-  return startApp({
+  return startInProcess({
     admin: { listen: '127.0.0.1:0', token: TOKEN },
     routes: names.map((name, i) => ({ match: { path: `/${i}` }, respond: {}, limits: [name] })),
     limits: Object.fromEntries(names.map((name) => [name, { key: 'ip', rate: '2/1h' }])),

@@ -8,7 +8,7 @@ import type { Browser } from 'playwright-core';
 import type { Snapshot } from '../../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
@@ -28,7 +28,7 @@ describe('a slow upstream', { concurrency: true }, () => {
       arrived.resolve(response);
     });
     t.after(() => upstream.close());
-    await using gateway = await startApp({
+    await using gateway = await startInProcess({
       upstreams: { app: { servers: [upstream.url], timeout: '5m' } },
       routes: [{ upstream: 'app', limits: [] }],
     });
@@ -60,7 +60,7 @@ describe('a slow upstream', { concurrency: true }, () => {
         else response.end('ok');
       });
       t.after(() => upstream.close());
-      await using gateway = await startApp({
+      await using gateway = await startInProcess({
         listen: '127.0.0.1:0',
         admin: { listen: '127.0.0.1:0' },
         log: { level: 'warn', access: 'off' },

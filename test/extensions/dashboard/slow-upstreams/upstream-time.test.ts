@@ -7,7 +7,7 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { request } from '../../../support/clients/http.ts';
-import { logLines, startApp } from '../../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../../support/instances/app.ts';
 import { startUpstream } from '../../../support/instances/proxy.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { systemClockWith } from '../../../support/time/system-clock-with.ts';
@@ -20,7 +20,7 @@ async function start(t: TestContext, limit: object = {}, log: object = {}) {
   let now = 1_000;
   const clock = systemClockWith({ monotonic: () => now });
   const { origin, server } = await startUpstream(t, () => {});
-  const app = await startApp(
+  const app = await startInProcess(
     {
       log,
       upstreams: { app: { servers: [origin] } },

@@ -6,7 +6,7 @@ import { validateConfig } from '../../../../src/config/load-config.ts';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 
 interface Entry {
   readonly key: string;
@@ -34,7 +34,7 @@ async function reloadWith(app: RunningApp, limit: object): Promise<void> {
 
 it('shows only the declared sources, in lists and explanations', async () => {
   const key = ['header:x-tenant|header:x-user', 'header:x-api-key'];
-  await using app = await startApp(configWith({ key, showKey: 'header:x-tenant' }));
+  await using app = await startInProcess(configWith({ key, showKey: 'header:x-tenant' }));
   const headers = { 'X-Tenant': 'Acme Inc', 'X-Api-Key': 'k' };
   await request({ port: app.port, headers });
   await request({ port: app.port, headers });
@@ -57,7 +57,7 @@ it('shows only the declared sources, in lists and explanations', async () => {
 
 it('keeps the counters when showKey changes, and hides names at once', async () => {
   const key = ['header:x-tenant', 'query:model'];
-  await using app = await startApp(configWith({ key }));
+  await using app = await startInProcess(configWith({ key }));
   const send = () => request({ port: app.port, path: '/?model=m', headers: { 'X-Tenant': 'a' } });
   const names = async () => (await listed(app)).map(({ name }) => name);
   await send();
@@ -75,7 +75,7 @@ it('keeps the counters when showKey changes, and hides names at once', async () 
 });
 
 it('cuts names, and replaces control characters', async () => {
-  await using app = await startApp(configWith({ key: 'query:t', showKey: 'query:t' }));
+  await using app = await startInProcess(configWith({ key: 'query:t', showKey: 'query:t' }));
   const tenant = `Müller\u001b[2J\u202e${'x'.repeat(2_000)}`;
   await request({ port: app.port, path: `/?t=${encodeURIComponent(tenant)}` });
 
@@ -84,7 +84,7 @@ it('cuts names, and replaces control characters', async () => {
 });
 
 it('always shows user agents', async () => {
-  await using app = await startApp(configWith({ key: 'header:User-Agent' }));
+  await using app = await startInProcess(configWith({ key: 'header:User-Agent' }));
   await request({ port: app.port, headers: { 'User-Agent': 'Bot/1.0 (a, b)' } });
 
   assert.equal((await listed(app))[0]?.name, 'Bot/1.0 (a, b)');

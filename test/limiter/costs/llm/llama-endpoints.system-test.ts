@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { request } from '../../../support/clients/http.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startLlmServer } from '../../../support/servers/llm-server.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
@@ -15,7 +15,7 @@ interface Result {
 
 test('the own API of llama.cpp is charged exactly', async () => {
   await using server = await startLlmServer();
-  await using app = await startApp({
+  await using app = await startInProcess({
     log: { level: 'error', access: 'off' },
     upstreams: { llm: { servers: [server.origin] } },
     routes: [{ upstream: 'llm', limits: ['tokens'] }],

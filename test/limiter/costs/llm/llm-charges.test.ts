@@ -6,7 +6,7 @@ import { json } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import type { Clock } from '../../../../src/base/clock.ts';
 import { request } from '../../../support/clients/http.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { MID_MONTH } from '../../../support/time/endless-window.ts';
@@ -93,7 +93,7 @@ async function start(stack: AsyncDisposableStack, limit: object, settings: Setti
       tokens: { key: 'header:x-api-key', cost: 'llm-tokens', calendar: MID_MONTH, ...limit },
     },
   };
-  const app = stack.use(await startApp(config, settings.clock));
+  const app = stack.use(await startInProcess(config, settings.clock));
 
   const admin = async (path: string): Promise<unknown> =>
     (await request({ port: app.adminPort, path: `/v1/limits/tokens/${path}` })).json();

@@ -6,7 +6,7 @@ import { gzipSync } from 'node:zlib';
 import type { Reply } from '../../../support/clients/http.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import type { Upstream } from '../../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -43,7 +43,7 @@ describe('endpoints of LLM APIs', () => {
       limits: [name],
     }));
     const toChat = { upstream: 'llm', limits: ['plain'], replacePrefix: '/v1/chat/completions' };
-    app = await startApp({
+    app = await startInProcess({
       log: { level: 'error', access: 'off' },
       upstreams: { llm: { servers: [upstream.url] } },
       routes: [

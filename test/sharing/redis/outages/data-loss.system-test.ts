@@ -6,7 +6,7 @@ import { seededRandom } from '../../../../src/base/random.ts';
 import { request } from '../../../support/clients/http.ts';
 import { chosenSeed } from '../../../support/inputs/random-runs.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { startApp } from '../../../support/instances/app.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { metric } from '../../../support/instances/metrics.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
@@ -51,7 +51,7 @@ class Fleet implements AsyncDisposable {
     const apps = await Promise.all(
       relays.map(async ({ port }) =>
         stack.use(
-          await startApp({
+          await startInProcess({
             log: { level: 'error', access: 'off' },
             // Long, so that a busy machine does not look like a slow Redis.
             redis: { url: `redis://127.0.0.1:${port}`, timeout: '2s' },

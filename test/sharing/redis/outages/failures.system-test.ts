@@ -6,7 +6,7 @@ import { pipeline } from 'node:stream';
 import { describe, it } from 'node:test';
 import { formatRequest, HttpConnection, request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { logLines, startApp } from '../../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../../support/instances/app.ts';
 import { metric } from '../../../support/instances/metrics.ts';
 import { count, startFleet } from '../../../support/instances/redis-fleet.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
@@ -121,7 +121,7 @@ describe('Redis responds but cannot count', () => {
       await setUp?.(redis);
       await using upstream = await startUpstream();
       const startedAt = Date.now();
-      await using gateway = await startApp(config(redis.url, upstream.url));
+      await using gateway = await startInProcess(config(redis.url, upstream.url));
       const fallbacks = /^sluice_fallback_decisions_total\{limit="l",policy="local"\}/;
       const statuses = await statusesUntil(
         gateway,
@@ -148,7 +148,7 @@ describe('Redis responds but cannot count', () => {
 
   it('another service on this port: logs the reason', async () => {
     await using upstream = await startUpstream();
-    await using gateway = await startApp(
+    await using gateway = await startInProcess(
       config(`redis://127.0.0.1:${upstream.port}`, upstream.url),
     );
     assert.equal((await request({ port: gateway.port })).status, 200);
@@ -160,7 +160,9 @@ describe('Redis responds but cannot count', () => {
     await using proxy = createServer((client) => client.once('data', () => client.destroy()));
     const port = await freePort();
     await once(proxy.listen(port, '127.0.0.1'), 'listening');
-    await using gateway = await startApp(config(`redis://127.0.0.1:${port}`, 'http://127.0.0.1:9'));
+    await using gateway = await startInProcess(
+      config(`redis://127.0.0.1:${port}`, 'http://127.0.0.1:9'),
+    );
     await gateway.stop();
     assert.match(redisLogs(gateway)[0]?.reason ?? '', /after HELLO.*twemproxy/);
   });
@@ -170,7 +172,7 @@ describe('Redis fails and recovers', () => {
   it('gives a client no new quota when Redis is full for a second time', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(redis.url, upstream.url, { rate: '5/30m' }));
+    await using gateway = await startInProcess(config(redis.url, upstream.url, { rate: '5/30m' }));
     const send = () => request({ port: gateway.port });
 
     async function allowedWhileFull(): Promise<number> {
@@ -191,7 +193,7 @@ describe('Redis fails and recovers', () => {
   it('logs the failure and the recovery once each', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(redis.url, upstream.url));
+    await using gateway = await startInProcess(config(redis.url, upstream.url));
     const messages = (): string[] => redisLogs(gateway).map(({ msg }) => msg);
     await statusesUntil(gateway, () => true);
     const untilLogged = async (...all: string[]): Promise<unknown> =>
@@ -219,7 +221,9 @@ describe('Redis fails and recovers', () => {
   it('onFailure deny: sends 503 problem+json with Retry-After, and resumes counting', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(redis.url, upstream.url, { onFailure: 'deny' }));
+    await using gateway = await startInProcess(
+      config(redis.url, upstream.url, { onFailure: 'deny' }),
+    );
     assert.equal((await request({ port: gateway.port })).status, 200);
     await redis.kill9();
     const denied = await request({ port: gateway.port });
@@ -245,7 +249,7 @@ describe('Redis fails and recovers', () => {
     await using promoted = await startRedis();
     await using address = await startMovableAddress(old.port);
     await using upstream = await startUpstream();
-    await using gateway = await startApp(config(address.url, upstream.url));
+    await using gateway = await startInProcess(config(address.url, upstream.url));
     await statusesUntil(gateway, () => true);
 
     address.moveTo(promoted.port);
@@ -261,7 +265,7 @@ describe('Redis fails and recovers', () => {
     await redis.cli('SAVE');
     await using upstream = await startUpstream();
     await redis.kill9();
-    await using gateway = await startApp(config(redis.url, upstream.url));
+    await using gateway = await startInProcess(config(redis.url, upstream.url));
     // A fast restart could end before the circuit breaker has opened.
     await statusesUntil(gateway, () =>
       redisLogs(gateway).some(({ msg }) => msg.includes('breaker open')),
@@ -278,7 +282,7 @@ describe('Redis fails and recovers', () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
     const limit = { rate: `2/${ENDLESS}`, algorithm: 'fixed-window' };
-    await using gateway = await startApp(config(redis.url, upstream.url, limit));
+    await using gateway = await startInProcess(config(redis.url, upstream.url, limit));
     const status = async (): Promise<number> => (await request({ port: gateway.port })).status;
     assert.deepEqual(
       [await status(), await status(), await status(), await status()],

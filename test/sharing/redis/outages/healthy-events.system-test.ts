@@ -6,7 +6,7 @@ import { hashSlot } from '../../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../../src/redis/redis-keys.ts';
 import { formatRequest, HttpConnection, request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
-import { logLines, startApp } from '../../../support/instances/app.ts';
+import { logLines, startInProcess } from '../../../support/instances/app.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import type { RedisCluster } from '../../../support/servers/redis-cluster.ts';
@@ -30,7 +30,7 @@ interface Usage {
 }
 
 function start(redis: object, upstream: Upstream): Promise<RunningApp> {
-  return startApp({
+  return startInProcess({
     redis: { ...redis, timeout: '10s' },
     upstreams: { reports: { servers: [upstream.url], timeout: '5m' } },
     routes: [
