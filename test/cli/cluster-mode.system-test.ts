@@ -7,7 +7,7 @@ import {
   ANY_PORTS,
   MAIN_FILE,
   runSluice,
-  startGateway,
+  startAsChildProcess,
 } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
@@ -30,7 +30,7 @@ const CONFIG = {
 };
 
 it('warns that each process allows the whole limit without Redis', async () => {
-  await using gateway = await startGateway({ config: CONFIG, program });
+  await using gateway = await startAsChildProcess({ config: CONFIG, program });
   assert.match(gateway.stderr(), /^sluice: warning: redis is not set/m);
 });
 

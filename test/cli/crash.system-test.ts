@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { pathToFileURL } from 'node:url';
-import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -59,7 +59,7 @@ describe('a bug shows its stack', () => {
 
   it('in the thread of a reload, and the instance keeps running', async () => {
     const env = envWith('thread', 'if (!isMainThread) bug();');
-    await using gateway = await startGateway({ config: CONFIG, env });
+    await using gateway = await startAsChildProcess({ config: CONFIG, env });
     await fetch(`${gateway.adminUrl}/v1/reload`, { method: 'POST' });
     await eventually('the stack is logged', () => FRAME.test(gateway.stdout()));
     assert.equal((await fetch(`${gateway.adminUrl}/readyz`)).status, 200);

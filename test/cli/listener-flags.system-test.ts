@@ -8,7 +8,7 @@ import { loadConfig } from '../../src/config/load-config.ts';
 import { request } from '../support/clients/http.ts';
 import { SMALL } from '../support/inputs/config-fixtures.ts';
 import { logLines } from '../support/instances/app.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const FREE_PORTS = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];
@@ -23,7 +23,7 @@ describe('sluice run FILE --listen --admin', { concurrency: 2 }, () => {
         workers,
         routes: [{ respond: { status } }],
       });
-      await using gateway = await startGateway({ config: fileWith(200), args: FREE_PORTS });
+      await using gateway = await startAsChildProcess({ config: fileWith(200), args: FREE_PORTS });
       assert.equal((await request({ port: gateway.port })).status, 200);
       assert.equal((await request({ port: gateway.adminPort, path: '/readyz' })).status, 200);
 

@@ -19,7 +19,7 @@ import type { ReplayResult } from '../../src/extensions/replay/replay.ts';
 import { replay } from '../../src/extensions/replay/replay.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
-import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -440,7 +440,7 @@ describe('a replay of logs of real servers', () => {
       ],
       limits: { 'per-path': { key: 'path', rate: '7/1h', sharing: 'local' } },
     };
-    await using gateway = await startGateway({ config });
+    await using gateway = await startAsChildProcess({ config });
     let denied = 0;
     for (let i = 0; i < 30; i++) {
       const path = i % 3 === 0 ? '/free' : `/api/${i % 3}?n=${i}`;

@@ -13,7 +13,7 @@ import { request } from '../support/clients/http.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -21,7 +21,7 @@ const FREE_PORTS = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'];
 
 describe('sluice run', { concurrency: 3 }, () => {
   it('shows the limit of --limit, and logs no requests with --access-log off', async () => {
-    const gateway = await startGateway({
+    const gateway = await startAsChildProcess({
       args: [...FREE_PORTS, '--limit', '3/1m', '--access-log', 'off'],
     });
     assert.equal((await request({ port: gateway.port })).status, 200);
@@ -37,7 +37,7 @@ describe('sluice run', { concurrency: 3 }, () => {
     it(`writes only JSON lines to standard output, with workers: ${workers}`, async () => {
       const listeners = { listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } };
       const config = { ...listeners, workers, routes: [{ respond: {} }] };
-      await using gateway = await startGateway({ config });
+      await using gateway = await startAsChildProcess({ config });
       await request({ port: gateway.port });
       await gateway.stop();
       await eventually('the request is logged', () => gateway.stdout().includes('"msg":"request"'));
@@ -51,7 +51,7 @@ describe('sluice run', { concurrency: 3 }, () => {
   }
 
   it('returns the messages of WebSockets of up to 64 KiB, if it has no upstream', async () => {
-    const gateway = await startGateway({ args: FREE_PORTS });
+    const gateway = await startAsChildProcess({ args: FREE_PORTS });
     const client = new WebSocket(gateway.url.replace('http', 'ws'));
     await once(client, 'open');
     for (const data of ['hello', Buffer.alloc(65_536, 1)]) {
@@ -100,7 +100,7 @@ describe('sluice run', { concurrency: 3 }, () => {
       '--redis',
       'redis://127.0.0.1:1',
     ];
-    const gateway = await startGateway({ args: [...FREE_PORTS, ...flags] });
+    const gateway = await startAsChildProcess({ args: [...FREE_PORTS, ...flags] });
     assert.equal((await request({ port: gateway.port })).status, 502);
     assert.equal(await gateway.stop(), 0);
   });
@@ -118,7 +118,7 @@ describe('sluice run', { concurrency: 3 }, () => {
   };
   for (const [name, options] of Object.entries(programs)) {
     it(`recommends ${name}, if started so, and ends when that gets SIGTERM`, async () => {
-      const gateway = await startGateway({ ...options, args: FREE_PORTS });
+      const gateway = await startAsChildProcess({ ...options, args: FREE_PORTS });
       await eventually('the hint', () =>
         gateway.stderr().includes(`your own service: ${name} --upstream`),
       );
@@ -156,7 +156,7 @@ describe('an https:// server that rejects other hosts than its own', () => {
 
   it('works with --upstream', async () => {
     const args = [...FREE_PORTS, '--upstream', url, '--limit', '9/1m'];
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       args,
       env: { NODE_EXTRA_CA_CERTS: certificates.ca },
     });

@@ -6,7 +6,11 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { FROM_SOURCES, runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import {
+  FROM_SOURCES,
+  runSluice,
+  startAsChildProcess,
+} from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const dir = temporaryFolder('startup');
@@ -65,7 +69,7 @@ describe('loaded packages', { concurrency: 2 }, () => {
       '[::1]:0',
     ];
     const loaded = await loadedBy('run', async (env) => {
-      const gateway = await startGateway({ args, env, program: FROM_SOURCES });
+      const gateway = await startAsChildProcess({ args, env, program: FROM_SOURCES });
       assert.equal(await gateway.stop(), 0);
     });
     assertAbsent(loaded, [

@@ -6,7 +6,7 @@ import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { startAdmin } from '../support/instances/admin-server.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
@@ -43,7 +43,7 @@ function startJsonServer(body: unknown, statusCode = 200) {
 
 describe('sluice status', () => {
   it('names the instance, and exits with 0 if it is idle, throttles or only warns', async () => {
-    await using gateway = await startGateway({ config: CONFIG });
+    await using gateway = await startAsChildProcess({ config: CONFIG });
     const idle = await status(gateway.adminPort);
     assert.deepEqual([idle.code, idle.stderr], [0, '']);
     assert.equal(
@@ -74,7 +74,7 @@ describe('sluice status', () => {
         upstreams: { shop: { servers: [`http://127.0.0.1:${await freePort()}`] } },
         routes: [{ upstream: 'shop', limits: ['per-key'] }],
       };
-      await using gateway = await startGateway({ config });
+      await using gateway = await startAsChildProcess({ config });
       assert.equal((await statusWith(/^Healthy: 1 upstream/m, gateway)).code, 0);
 
       const [shard] = cluster.nodes;
@@ -95,7 +95,7 @@ describe('sluice status', () => {
 
   it('does not call Redis healthy if the instance has never reached it', async () => {
     const redis = { cluster: [`redis://127.0.0.1:${await freePort()}`] };
-    await using gateway = await startGateway({ config: { ...CONFIG, redis } });
+    await using gateway = await startAsChildProcess({ config: { ...CONFIG, redis } });
 
     const { code, stdout } = await status(gateway.adminPort, '--json');
     const { level, title, healthy } = JSON.parse(stdout);
@@ -105,8 +105,8 @@ describe('sluice status', () => {
   it('adds the traffic of other instances only with --fleet, and says if it cannot', async () => {
     await using redis = await startRedis();
     const config = { ...CONFIG, redis: { url: redis.url } };
-    await using gateway = await startGateway({ config });
-    await using other = await startGateway({ config });
+    await using gateway = await startAsChildProcess({ config });
+    await using other = await startAsChildProcess({ config });
     for (let i = 0; i < 20; i++) await request({ port: other.port, headers: { 'x-key': 'a' } });
 
     const complete = /Throttling.*Healthy: Redis, 2 instances.*2 instances answered, all/s;
@@ -144,9 +144,9 @@ describe('sluice status', () => {
         limits: { 'per-key': { key: 'header:x-key', rate } },
       });
       const nowhere = `http://127.0.0.1:${await freePort()}`;
-      await using asked = await startGateway({ config: configOf(0, shop.url, '200/1h') });
-      await using cutOff = await startGateway({ config: configOf(1, nowhere, '200/1h') });
-      await using old = await startGateway({ config: configOf(2, shop.url, '100/1h') });
+      await using asked = await startAsChildProcess({ config: configOf(0, shop.url, '200/1h') });
+      await using cutOff = await startAsChildProcess({ config: configOf(1, nowhere, '200/1h') });
+      await using old = await startAsChildProcess({ config: configOf(2, shop.url, '100/1h') });
       const rowOf = ({ adminPort }: Gateway, rest: string) =>
         `${hostname()}:${adminPort} +\\S+ +[\\da-f]{8} +${rest}\\n`;
 
@@ -176,8 +176,8 @@ describe('sluice status', () => {
   it('does not repeat the last status of a supervisor that hangs', async () => {
     await using redis = await startRedis();
     const config = { ...CONFIG, workers: 2, redis: { url: redis.url } };
-    await using gateway = await startGateway({ config });
-    await using other = await startGateway({ config });
+    await using gateway = await startAsChildProcess({ config });
+    await using other = await startAsChildProcess({ config });
     await statusWith(/^2 instances answered/m, gateway, '--fleet');
 
     other.signal('SIGSTOP');
@@ -192,7 +192,7 @@ describe('sluice status', () => {
   it('warns of a plan that no limit has, and sluice quota says what the customer gets', async () => {
     const limit = { key: 'header:x-key', rate: '2/1h', plans: { paid: { rate: '9/1h' } } };
     const config = { ...CONFIG, admin: { listen: '127.0.0.1:0' }, limits: { 'per-key': limit } };
-    await using gateway = await startGateway({ config });
+    await using gateway = await startAsChildProcess({ config });
     const { adminPort, configFile } = gateway;
     const added = await request({
       port: adminPort,
@@ -217,7 +217,7 @@ describe('sluice status', () => {
   it('calls the answer incomplete if a peer hangs', async () => {
     const peers = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
     const startPeer = (list: readonly string[]) =>
-      startGateway({
+      startAsChildProcess({
         args: ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--peers', list.join()],
         env: { SLUICE_ADMIN_TOKEN: TOKEN, SLUICE_PEER_SECRET: 's'.repeat(32) },
       });

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess, startInProcessWithForwardAuth } from '../support/instances/app.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -162,7 +162,7 @@ test('a preflight neither sends nor gets a body', async (t) => {
 test('the log of a refused preflight links to the advice', async () => {
   const listen = '127.0.0.1:0';
   const config = { listen, admin: { listen }, customers: 'header:x-api-key', routes: [REQUIRED] };
-  await using gateway = await startGateway({ config });
+  await using gateway = await startAsChildProcess({ config });
   await request({ port: gateway.port, method: 'OPTIONS', headers: PREFLIGHT });
   await eventually('the hint is logged', () => gateway.stdout().includes('rules.md#deny'));
 });

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { readPage } from '../support/docs/markdown.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 
 it('the eleventh request gets the 429 of the README', async () => {
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     args: ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'],
   });
   const block = readPage('README.md').blocks.find(({ info }) => info === 'console');

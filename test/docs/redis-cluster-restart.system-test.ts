@@ -8,7 +8,7 @@ import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { parse } from 'yaml';
 import { readRecipe } from '../support/docs/markdown.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -103,7 +103,7 @@ it('lets a new instance count on a replica that has restarted and taken over', a
   config.redis.cluster = nodes.map(({ port }) => `redis://127.0.0.1:${port}`);
   config.redis.timeout = '10s';
   config.upstreams.shop.servers = [upstream.url];
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: { ...config, listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' }, workers: 1 },
     env: { REDIS_PASSWORD: 's3cret' },
   });

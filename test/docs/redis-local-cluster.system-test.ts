@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { readSections } from '../support/docs/markdown.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -54,7 +54,7 @@ it('the guide starts a local Cluster, in which Sluice counts, and stops it', asy
     .replace('http://127.0.0.1:3000', upstream.url)
     .trim()
     .split(/[\s\\]+/);
-  await using gateway = await startGateway({ args });
+  await using gateway = await startAsChildProcess({ args });
   const seed = /--redis-cluster redis:\/\/(\S+?),/.exec(runSluice)?.[1];
   await eventually('a shard has the counter', async () => {
     await request({ port: gateway.port });

@@ -5,7 +5,7 @@ import { it } from 'node:test';
 import { promisify } from 'node:util';
 import { readPage } from '../support/docs/markdown.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -66,7 +66,7 @@ async function startInstance(redis: object): Promise<Gateway> {
     routes: [{ respond: { body: 'ok' }, requireCustomer: true, limits: ['monthly'] }],
     limits: { monthly },
   };
-  const gateway = await startGateway({ config });
+  const gateway = await startAsChildProcess({ config });
   await eventually('the instance is ready', async () => {
     return (await fetch(`${gateway.adminUrl}/readyz`)).ok;
   });

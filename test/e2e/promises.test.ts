@@ -7,7 +7,7 @@ import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import type { RedisCluster } from '../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
@@ -36,7 +36,7 @@ describe('three processes on a Redis Cluster', () => {
       routes: [{ upstream: 'app', limits: ['per-key'] }],
       limits: { 'per-key': { key: 'header:x-api-key', rate: `${LIMIT}/1h` } },
     };
-    const start = async () => resources.use(await startGateway({ config }));
+    const start = async () => resources.use(await startAsChildProcess({ config }));
     gateways = await Promise.all(Array.from({ length: INSTANCES }, start));
 
     await eventually('each instance knows the size of the fleet', async () => {

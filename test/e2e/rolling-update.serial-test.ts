@@ -8,7 +8,7 @@ import { writeFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { BalancedServer, Haproxy } from '../support/servers/haproxy.ts';
@@ -95,7 +95,7 @@ class Fleet {
   }
 
   async add(slot: Slot): Promise<void> {
-    this.#running.set(slot, await startGateway({ config: this.#config(slot) }));
+    this.#running.set(slot, await startAsChildProcess({ config: this.#config(slot) }));
     await eventually(
       `${slot.name} is up`,
       async () => (await this.#haproxy.stats(slot.name)).up,

@@ -8,7 +8,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import type { Network, NetworkHost } from '../support/machine/network.ts';
 import { configureHost, noNetwork, startNetwork } from '../support/machine/network.ts';
@@ -47,7 +47,7 @@ async function startInstance(
     limits: { quota: { key: 'header:x-key', rate: `${LIMIT}/1d`, sharing, onFailure: 'deny' } },
     ...settings,
   };
-  const gateway = stack.use(await startGateway({ config, netns }));
+  const gateway = stack.use(await startAsChildProcess({ config, netns }));
   stack.defer(() => gateway.kill9());
   return gateway;
 }

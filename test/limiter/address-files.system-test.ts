@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -24,7 +24,7 @@ async function setup(t: TestContext, { workers = 1, blocked = '' } = {}) {
   replace('exempt.txt', '2001:db8::/32');
   replace('crawlers.txt', '66.249.64.0/19');
 
-  const gateway = await startGateway({
+  const gateway = await startAsChildProcess({
     config: `
 listen: 127.0.0.1:0
 admin: { listen: 127.0.0.1:0 }

@@ -7,7 +7,7 @@ import type { Reply } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import { buildMmdb, COUNTRIES } from '../support/inputs/mmdb.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -70,7 +70,7 @@ upstreams:
   app: { servers: ["${await serverOf('app')}"] }
   challenge: { servers: ["${await serverOf('challenge')}"] }
 ${RULES}`;
-    for (let i = 0; i < 3; i++) instances.push(stack.use(await startGateway({ config })));
+    for (let i = 0; i < 3; i++) instances.push(stack.use(await startAsChildProcess({ config })));
   });
   after(() => stack.disposeAsync());
 

@@ -11,7 +11,7 @@ import { connect, createServer } from 'node:net';
 import { request } from '../support/clients/http.ts';
 import { FRAMES, frame, headers, PREFACE } from '../support/clients/raw-http2.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { limitMemory } from '../support/machine/memory-limit.ts';
 
@@ -194,7 +194,7 @@ export async function assertServesWithFullMemory(
 ): Promise<void> {
   await using memory = limitMemory(mebibytes * 1024 ** 2);
   await using upstream = await startUpstream();
-  await using gateway = await startGateway({ config: configOf(upstream), memory, env });
+  await using gateway = await startAsChildProcess({ config: configOf(upstream), memory, env });
   const [sockets] = await Promise.all([fill(gateway), makeUpKeys(gateway, counters)]);
   assert.equal((await request({ port: gateway.port })).status, 204);
   assert.ok(

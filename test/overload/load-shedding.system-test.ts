@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { buildMmdb } from '../support/inputs/mmdb.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { limitMemory, noMemoryLimit } from '../support/machine/memory-limit.ts';
@@ -35,7 +35,7 @@ it('sheds load after loading a large file, and then serves again', {
   writeFileSync(file, paddedDatabase(0));
   const authPort = await freePort();
   await using memory = limitMemory(256 * MIB);
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },

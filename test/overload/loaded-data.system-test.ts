@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
@@ -19,7 +19,7 @@ const FILL_HEAP_ON_CONNECTION = `
 function startWithPreload(source: string, config: object): Promise<Gateway> {
   const preload = `data:text/javascript,${encodeURIComponent(source)}`;
   const env = { NODE_OPTIONS: `--max-old-space-size=256 --import=${preload}` };
-  return startGateway({ config: { ...LISTENERS, ...config }, env });
+  return startAsChildProcess({ config: { ...LISTENERS, ...config }, env });
 }
 
 /** Sends enough requests to cause a measurement, and asserts that none is refused. */

@@ -18,7 +18,7 @@ import { it } from 'node:test';
 import type { RequestOptions } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { MAIN_FILE, startGateway } from '../support/instances/gateway-process.ts';
+import { MAIN_FILE, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRawUpstream } from '../support/instances/proxy.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -169,7 +169,7 @@ async function startWithStalledNeighbors(t: TestContext): Promise<Gateway> {
   // Machine code that comes and goes would be mistaken for the memory of requests.
   const flags = ['--max-opt=0', '--no-flush-bytecode', '--expose-gc'];
   const probe = import.meta.resolve('./finished-requests-probe.ts');
-  const gateway = await startGateway({
+  const gateway = await startAsChildProcess({
     program: [...writingToPipe, process.execPath, ...flags, '--import', probe, MAIN_FILE],
     config: configOf(upstream.url, redis.url, collector.origin),
   });

@@ -18,7 +18,7 @@ import { describe, it } from 'node:test';
 import { formatRequest, HttpConnection } from '../support/clients/http.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { FROM_SOURCES, startGateway } from '../support/instances/gateway-process.ts';
+import { FROM_SOURCES, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -102,7 +102,7 @@ function respondTogether(): (request: unknown, response: { end(body: string): vo
 }
 
 async function startProbedGateway(t: TestContext, config: object): Promise<Gateway> {
-  const gateway = await startGateway({
+  const gateway = await startAsChildProcess({
     program: PROGRAM,
     config: { ...config, trustedProxies: ['127.0.0.1'] },
   });

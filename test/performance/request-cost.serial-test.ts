@@ -23,7 +23,7 @@ import manifest from '../../package.json' with { type: 'json' };
 import { HttpConnection } from '../support/clients/http.ts';
 import type { RequestShape } from '../support/inputs/request-shapes.ts';
 import { BROWSER_REQUEST, formatTemplate, TINY_REQUEST } from '../support/inputs/request-shapes.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
@@ -114,7 +114,7 @@ async function measure(scenario: Scenario): Promise<Cost> {
     ? await startRedisCluster({ replicas: 0 })
     : undefined;
   const probe = new EventEmitter<{ cost: [Cost] }>();
-  const gateway = await startGateway({
+  const gateway = await startAsChildProcess({
     program: PROGRAM,
     config: cluster
       ? readmeConfig(upstream.url, cluster)

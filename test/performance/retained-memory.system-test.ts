@@ -24,7 +24,7 @@ import { WAIT_BYTES } from '../../src/proxy/queue-wait.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { FROM_SOURCES, startGateway } from '../support/instances/gateway-process.ts';
+import { FROM_SOURCES, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { startRawUpstream } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -305,7 +305,7 @@ class ProbedSluice {
     // Machine code that comes and goes would be mistaken for the memory of requests.
     const flags = ['--no-opt', '--no-maglev', '--no-sparkplug', '--no-flush-bytecode'];
     const probe = join(import.meta.dirname, 'memory-probe.ts');
-    const process = await startGateway({
+    const process = await startAsChildProcess({
       program: [node, ...flags, '--expose-gc', '--import', probe, main],
       env: { UV_THREADPOOL_SIZE: '1', PROBE_PIPE: pipe },
       config: {

@@ -14,7 +14,7 @@ import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -46,7 +46,7 @@ await using upstream = await startUpstream(async (message, response) => {
   for await (const _ of message);
   response.end(pathname.endsWith('/big') ? MIB : 'ok');
 });
-await using gateway = await startGateway({
+await using gateway = await startAsChildProcess({
   config: {
     listen: '127.0.0.1:0',
     admin: { listen: '127.0.0.1:0' },

@@ -3,14 +3,14 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { sendAndReset } from '../support/clients/resets.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-Uri: /\r\n\r\n';
 
 it('serves no request without a sender, and logs no warning about it', async () => {
   const authPort = await freePort();
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: {
       workers: 1,
       // The default causes a warning on a machine with a low limit of open files.

@@ -11,7 +11,7 @@ import { Agent } from 'undici';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { ask } from '../support/instances/redis-fleet.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -86,7 +86,7 @@ describe('a changed configuration', () => {
     (await request({ port: gateway.port, headers: KEY })).header('ratelimit-policy');
 
   it('is applied when the file is edited in place or replaced', async () => {
-    await using gateway = await startGateway({ config: text('10/1h') });
+    await using gateway = await startAsChildProcess({ config: text('10/1h') });
     assert.ok(gateway.configFile);
     assert.equal(await policy(gateway), '"l";q=10;w=3600');
     // The file is not truncated first, because the file watcher could reload it while it is empty.
@@ -116,7 +116,9 @@ describe('a changed configuration', () => {
     };
     publish('..2025_1', '10/1h');
     symlinkSync('..data/sluice.yaml', join(volume, 'sluice.yaml'));
-    await using gateway = await startGateway({ args: ['--config', join(volume, 'sluice.yaml')] });
+    await using gateway = await startAsChildProcess({
+      args: ['--config', join(volume, 'sluice.yaml')],
+    });
     assert.equal(await policy(gateway), '"l";q=10;w=3600');
     publish('..2025_2', '20/1h');
     rmSync(join(volume, '..2025_1'), { recursive: true });
@@ -124,7 +126,7 @@ describe('a changed configuration', () => {
   });
 
   it('is rejected if invalid: logged with its position, counted; the old limits stay', async () => {
-    await using gateway = await startGateway({ config: config({ rate: '2/1h' }) });
+    await using gateway = await startAsChildProcess({ config: config({ rate: '2/1h' }) });
     assert.ok(gateway.configFile);
     assert.equal(await status(gateway), 200);
     replaceFile(gateway.configFile, 'listen: 127.0.0.1:0\nlimits:\n  l: { key: ip, rate: lots }\n');
@@ -157,7 +159,9 @@ describe('a changed configuration', () => {
       upstream: 'app',
       limits: ['l'],
     }));
-    await using gateway = await startGateway({ config: config({ rate: '5/1h' }, { routes }) });
+    await using gateway = await startAsChildProcess({
+      config: config({ rate: '5/1h' }, { routes }),
+    });
     const warnings = (): number => gateway.stdout().split('"configuration warning"').length - 1;
     await eventually('a warning at start', () => warnings() > 0);
     assert.match(

@@ -8,7 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import { formatRequest, HttpConnection, request } from '../support/clients/http.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -68,7 +68,7 @@ describe('an instance that stops', () => {
   });
 
   it('on SIGTERM finishes requests, accepts no new connections, and exits with 0', async () => {
-    await using gateway = await startGateway({ config: config(await onOwnPort()) });
+    await using gateway = await startAsChildProcess({ config: config(await onOwnPort()) });
     const running = request({ port: gateway.port, path: '/slow' });
     await eventually('the request is in flight', () => slow > 0);
     gateway.signal('SIGTERM');
@@ -83,7 +83,7 @@ describe('an instance that stops', () => {
   });
 
   it('accepts connections in shutdownDelay; a second signal ends it only after 1 s', async () => {
-    await using gateway = await startGateway({ config: config({ shutdownDelay: '1h' }) });
+    await using gateway = await startAsChildProcess({ config: config({ shutdownDelay: '1h' }) });
     // A terminal signals the whole process group, and npm passes on what it gets.
     gateway.signal('SIGINT');
     gateway.signal('SIGINT');

@@ -8,7 +8,7 @@ import { connect } from 'node:tls';
 import { TICKET_KEY_ROTATION_MS } from '../../src/http/tls/ticket-keys.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -30,7 +30,7 @@ writeFileSync(
 );
 
 function start(workers: number): Promise<Gateway> {
-  return startGateway({
+  return startAsChildProcess({
     env: { NODE_OPTIONS: `--require ${preload}` },
     config: {
       listen: '127.0.0.1:0',

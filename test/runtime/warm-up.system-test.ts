@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -22,7 +22,7 @@ for (const [name, workers] of [
     });
     await new Promise<void>((resolve) => upstream.listen(0, '127.0.0.1', resolve));
     t.after(() => upstream.close());
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       env: { SLUICE_WARM_UP: '' },
       config: {
         workers,
@@ -67,7 +67,7 @@ for (const [name, config] of [
   test(`an instance ${name} warms up with calls of Envoy, which are not counted`, async () => {
     await using redis = await startRedis();
     const folder = temporaryFolder('warm-up');
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       env: { SLUICE_WARM_UP: '' },
       config: {
         admin: { listen: '127.0.0.1:0' },

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import type { KeyPair } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { startGateway } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -33,7 +33,7 @@ for (const workers of [1, 2]) {
       routes: [{ respond: { body: 'ok' } }],
       rateLimitService: { listen: '127.0.0.1:0', config: limits, tls: { certificates: [service] } },
     });
-    await using gateway = await startGateway({ config: configWith([first, second]) });
+    await using gateway = await startAsChildProcess({ config: configWith([first, second]) });
     const { adminUrl, configFile } = gateway;
 
     assert.deepEqual(await scrape(adminUrl, 'expiry_timestamp'), {

@@ -6,7 +6,7 @@ import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { logLines } from '../support/instances/app.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -16,7 +16,7 @@ const dir = temporaryFolder('denial-log');
 
 /** Floods an instance, stops it at once, and waits until its log accounts for every request. */
 async function flood(workers: number, denials: number | 'all'): Promise<Gateway> {
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { runSluice, startGateway } from '../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import type { RedisCluster } from '../support/servers/redis-cluster.ts';
@@ -107,7 +107,7 @@ function untilRankedOnce({ adminUrl }: Gateway): Promise<unknown> {
 describe('while substitutes decide', () => {
   it('operators see the outage and the substitutes, and each request counts once', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       config: { ...configFor(cluster), workers: WORKERS },
     });
     await untilWorkersKnowEachOther(cluster);

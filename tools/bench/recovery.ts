@@ -13,7 +13,7 @@ import { Agent } from 'undici';
 import { hashSlot } from '../../src/redis/connections/hash-slot.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
-import { startGateway } from '../../test/support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../test/support/instances/gateway-process.ts';
 import { metric } from '../../test/support/instances/metrics.ts';
 import type { Answer } from '../../test/support/instances/redis-fleet.ts';
 import { ask } from '../../test/support/instances/redis-fleet.ts';
@@ -109,7 +109,7 @@ const STORES = { cluster: startCluster, single: startSingleRedis };
 
 function startInstance(checkout: string, store: Store): Promise<Gateway> {
   const limits = Object.entries(WINDOW_MS);
-  return startGateway({
+  return startAsChildProcess({
     env: { NODE_ENV: 'production' },
     program: [process.execPath, join(checkout, 'bin/sluice.cjs')],
     config: {

@@ -12,7 +12,7 @@ import { request } from 'undici';
 import { configOf } from '../../test/support/docs/guide.ts';
 import { readPage, readRecipe } from '../../test/support/docs/markdown.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
-import { startGateway } from '../../test/support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../test/support/instances/gateway-process.ts';
 import { freePort } from '../../test/support/machine/free-port.ts';
 import { startEtcd } from '../../test/support/servers/etcd.ts';
 import type { Prometheus } from '../../test/support/servers/prometheus.ts';
@@ -80,7 +80,7 @@ async function startInstances(servers: AsyncDisposableStack): Promise<Gateway[]>
     });
     assert.doesNotMatch(JSON.stringify(settings), /\b1?0\.0\.0\./, 'the guide has new addresses');
     const config = { ...settings, trustedProxies: ['127.0.0.1'] };
-    instances.push(servers.use(await startGateway({ config, env })));
+    instances.push(servers.use(await startAsChildProcess({ config, env })));
   }
   return instances;
 }

@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url';
 import type { Snapshot } from '../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
-import { startGateway } from '../../test/support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../test/support/instances/gateway-process.ts';
 import { metric } from '../../test/support/instances/metrics.ts';
 import { freePort } from '../../test/support/machine/free-port.ts';
 import { startEtcd } from '../../test/support/servers/etcd.ts';
@@ -86,7 +86,7 @@ async function startServers(options: DemoOptions, stop: AbortSignal): Promise<St
   const configs = await instanceConfigs(options.ports, application.url, stores);
   stop.throwIfAborted();
   const starts = configs.map(async (config) => {
-    return started.use(await startGateway({ config, onLogLine }));
+    return started.use(await startAsChildProcess({ config, onLogLine }));
   });
   // If one instance fails, the others must be in `started` before it is disposed.
   await Promise.allSettled(starts);

@@ -1,14 +1,14 @@
 import { join } from 'node:path';
 import type {
   CommandResult,
-  GatewayOptions,
+  ChildProcessOptions,
 } from '../../test/support/instances/gateway-process.ts';
 import { runSluice } from '../../test/support/instances/gateway-process.ts';
 
 /** Runs `npm run -s lab -- …` until it exits. */
 export function runLab(
   args: readonly string[],
-  options: Pick<GatewayOptions, 'env'> = {},
+  options: Pick<ChildProcessOptions, 'env'> = {},
 ): Promise<CommandResult> {
   return runSluice(args, {
     ...options,

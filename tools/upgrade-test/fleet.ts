@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { request } from '../../test/support/clients/http.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
-import { startGateway } from '../../test/support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../test/support/instances/gateway-process.ts';
 import { freePort } from '../../test/support/machine/free-port.ts';
 import { startRedis } from '../../test/support/servers/redis.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
@@ -125,7 +125,7 @@ export class Fleet implements AsyncDisposable {
   async #startInstance(index: number, program: Program): Promise<void> {
     const config = this.#configs[index];
     assert.ok(config);
-    const instance = this.#resources.use(await startGateway({ program, config }));
+    const instance = this.#resources.use(await startAsChildProcess({ program, config }));
     this.#started.push(instance);
     this.instances[index] = instance;
 

@@ -12,7 +12,7 @@ import type {
 import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
 import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import type { FrameworkName } from '../../support/servers/frameworks.ts';
 import { FRAMEWORKS, startFramework } from '../../support/servers/frameworks.ts';
 
@@ -168,7 +168,7 @@ async function checkBodies(port: number): Promise<void> {
 for (const name of FRAMEWORKS) {
   test(`${name}: every spelling is limited`, async (t) => {
     await using app = await startFramework(name);
-    await using gateway = await startGateway({ config: configOf(app.port) });
+    await using gateway = await startAsChildProcess({ config: configOf(app.port) });
     await t.test('of a path', () => checkPaths(name, app.port, gateway.port));
     await t.test('of a field in the body', () => checkBodies(gateway.port));
     for (const kind of KINDS) await t.test(`of ${kind}`, () => checkCredential(kind, gateway));
@@ -181,7 +181,7 @@ test('Rails: an escaped dot stays a part of the ID', async () => {
     { match: { path: '/api/*' }, upstream: 'app', replacePrefix: '/' },
     { upstream: 'app' },
   ];
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: { ...configOf(app.port), routes, limits: {} },
   });
   const remove = async (path: string) =>
@@ -203,7 +203,9 @@ test('Express: an escaped dot in an open path does not reach a denied handler', 
     { routes: [{ match: open, upstream: 'app' }, closed], limits: { closed: { deny: true } } },
     { routes: [closed], limits: { closed: { deny: true, except: open } } },
   ]) {
-    await using gateway = await startGateway({ config: { ...configOf(app.port), ...rules } });
+    await using gateway = await startAsChildProcess({
+      config: { ...configOf(app.port), ...rules },
+    });
     assert.equal((await request({ port: gateway.port, path })).text(), 'robots');
     assert.equal((await request({ port: gateway.port, path: '/site/other' })).status, 403);
   }

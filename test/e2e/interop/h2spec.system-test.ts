@@ -5,7 +5,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { respondsOk, startReadyServer } from '../../support/servers/ready-server.ts';
@@ -82,7 +82,7 @@ it('Sluice passes all cases of h2spec, except for the known deviations', async (
   const program = requireServer('h2spec');
   const dir = temporaryFolder('h2spec');
   await using nginx = await startNginx();
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },

@@ -8,7 +8,7 @@ import { openPage, startBrowser } from '../../support/clients/browser.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import type { Upstream } from '../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
@@ -75,7 +75,7 @@ describe('a browser over HTTPS', () => {
   function start(limit: string): Promise<Gateway> {
     const { cert, key } = certificates;
     const command = ['--upstream', app.url, '--limit', limit, '--tls-cert', cert, '--tls-key', key];
-    return startGateway({
+    return startAsChildProcess({
       args: [...command, '--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0'],
     });
   }

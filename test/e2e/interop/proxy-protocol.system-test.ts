@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { get } from 'node:http';
 import { it } from 'node:test';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { startHaproxy } from '../../support/servers/haproxy.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -13,7 +13,7 @@ it('clients behind HAProxy have their own limits, with both PROXY protocol versi
   await using upstream = await startUpstream((request, response) => {
     response.end(request.headers['x-forwarded-for']);
   });
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },

@@ -17,7 +17,7 @@ import { GUIDES, inMidMonth, readFinalFile } from '../../support/docs/guide.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
 import { chosenSeed } from '../../support/inputs/random-runs.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
@@ -109,7 +109,9 @@ async function startSite(
   }
 
   const config = { ...recipe, listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } };
-  const gateway = stack.use(await startGateway({ config, env: { OPENAI_API_KEY: 'sk-operator' } }));
+  const gateway = stack.use(
+    await startAsChildProcess({ config, env: { OPENAI_API_KEY: 'sk-operator' } }),
+  );
   if (recipe.customers !== undefined) {
     for (const key of [HOSTILE_KEY, ...LIGHT_CLIENTS.map((client) => client.key)]) {
       await admin(gateway, 'PUT', `/v1/customers/${key}`, JSON.stringify({ team: key }));

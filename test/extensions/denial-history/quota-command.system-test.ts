@@ -5,7 +5,7 @@ import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
 import { startInProcess } from '../../support/instances/app.ts';
-import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -32,7 +32,7 @@ function sluice({ adminPort }: { adminPort: number }, args: readonly string[], i
 describe('sluice quota', () => {
   it('shows the denials of all workers after a restart, and says if it cannot', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
-    await using old = await startGateway({ config: { ...configOf(cluster), workers: 2 } });
+    await using old = await startAsChildProcess({ config: { ...configOf(cluster), workers: 2 } });
     await using current = await startInProcess(configOf(cluster));
     assert.equal((await sluice(old, ['customer', 'add', '--label', 'Acme'], KEY)).code, 0);
     await eventually('the other instance to know the customer', async () => {

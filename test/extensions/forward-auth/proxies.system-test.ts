@@ -11,7 +11,7 @@ import { request } from '../../support/clients/http.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
 import { readPage } from '../../support/docs/markdown.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../../support/machine/child.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
@@ -81,7 +81,7 @@ const EVASIONS: readonly (readonly string[])[] = [
 
 /** Starts Sluice with forward auth on `checksPort`, which requires `token` if there is one. */
 function startSluice(checksPort: number, token?: string): Promise<Gateway> {
-  return startGateway({
+  return startAsChildProcess({
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },

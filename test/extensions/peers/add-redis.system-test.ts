@@ -1,7 +1,7 @@
 /** Real peers without `data` get a `redis` block in a rolling restart. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import type { PeerInstance } from '../../support/instances/peer-fleet.ts';
 import { callAdmin, startPeerFleet } from '../../support/instances/peer-fleet.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -47,7 +47,7 @@ it('adding Redis to peers carries their records over, and warns of quotas', asyn
   assert.doesNotMatch(b.gateway.stdout(), WARNING);
 
   // An instance without peers can get the records only from Redis.
-  await using alone = await startGateway({
+  await using alone = await startAsChildProcess({
     config: {
       ...more,
       listen: '127.0.0.1:0',

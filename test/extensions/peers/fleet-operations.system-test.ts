@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type {
   PeerFleet,
@@ -200,7 +200,7 @@ describe('instances without Redis', () => {
     assert.ok(file);
     const other = JSON.parse(readFileSync(file, 'utf8')) as object;
     await assert.rejects(
-      startGateway({
+      startAsChildProcess({
         config: { ...other, listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } },
       }),
       /exited \(code 2\)(?:.|\n)*cannot listen on 127\.0\.0\.1:\d+: address in use/,

@@ -11,7 +11,7 @@ import { describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { startInProcess } from '../../support/instances/app.ts';
-import { FROM_SOURCES, startGateway } from '../../support/instances/gateway-process.ts';
+import { FROM_SOURCES, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -152,7 +152,7 @@ describe('tracing failures', () => {
         OTEL_EXPORTER_OTLP_HEADERS: 'x-team=shop',
         OTEL_EXPORTER_OTLP_COMPRESSION: 'gzip',
       };
-      await using trusting = await startGateway({ config: settings, env });
+      await using trusting = await startAsChildProcess({ config: settings, env });
       await serve(distrusting.port, 1);
       await eventually('the certificate is rejected', () =>
         /"reason":"[^"]*certificate/.test(distrusting.stdout()),
@@ -183,13 +183,13 @@ describe('tracing failures', () => {
       response.end();
     });
     const watched = { env: { NODE_OPTIONS: WATCH_LOADING }, program: FROM_SOURCES };
-    await using gateway = await startGateway({ config: config(upstream), ...watched });
+    await using gateway = await startAsChildProcess({ config: config(upstream), ...watched });
     await request({ port: gateway.port, headers: { traceparent: PARENT, tracestate: 'a=1, b=2' } });
     assert.deepEqual(seen, [PARENT, 'a=1, b=2']);
     assert.doesNotMatch(gateway.stderr(), /loaded/);
     assert.doesNotMatch(gateway.stdout(), /trace_id/);
     await using collector = await startCollector();
-    await using tracing = await startGateway({
+    await using tracing = await startAsChildProcess({
       config: config(upstream, { endpoint: collector.url }),
       ...watched,
     });

@@ -11,7 +11,7 @@ const TOKEN = 'a-token-long-enough';
 const BAN_MS = 600_000;
 const KEY_PATH = '/v1/limits/api/keys/secret';
 
-async function startGateway(mode: string) {
+async function startWithBan(mode: string) {
   const app = await startInProcess({
     admin: { listen: '127.0.0.1:0', token: TOKEN },
     routes: [{ respond: { status: 200 }, limits: ['api'] }],
@@ -44,7 +44,7 @@ async function startGateway(mode: string) {
 
 for (const [mode, mark] of Object.entries({ enforce: 'banned', shadow: 'would be banned' })) {
   it(`reports a ban once, and without the credential, with mode ${mode}`, async () => {
-    await using gateway = await startGateway(mode);
+    await using gateway = await startWithBan(mode);
     await gateway.send('secret', 6);
     await gateway.send('throttled', 2);
 
@@ -65,7 +65,7 @@ for (const [mode, mark] of Object.entries({ enforce: 'banned', shadow: 'would be
 }
 
 it('shows the rest of a ban until the key is reset', async () => {
-  await using gateway = await startGateway('enforce');
+  await using gateway = await startWithBan('enforce');
   const metrics = await gateway.admin('/metrics');
   assert.match(metrics, /^sluice_bans_total\{limit="api",mode="enforce"\} 0$/m);
   await gateway.send('secret', 3);

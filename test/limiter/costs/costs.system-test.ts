@@ -10,7 +10,7 @@ import { seededRandom } from '../../../src/base/random.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { TokenServer } from '../../support/stand-ins/token-server.ts';
@@ -153,7 +153,7 @@ describe('costs that are known after the response', () => {
       hour: { ...limit, rate: '10000/1h' },
       short: { ...limit, rate: '10000/2s' },
     });
-    const victim = stack.use(await startGateway({ config: settings }));
+    const victim = stack.use(await startAsChildProcess({ config: settings }));
     const others = await start(2, settings, stack);
     const responses = Promise.allSettled(Array.from({ length: CLIENTS }, () => chat(victim, 100)));
     await eventually('all streams are in progress', () => server.tokens === CLIENTS * (20 + 50));

@@ -16,7 +16,7 @@ const provider: Handler = ({ url = '' }, response) => {
   else response.writeHead(429, headers).end(body);
 };
 
-async function startGateway(settings: object = {}) {
+async function startWithProvider(settings: object = {}) {
   const servers = [await startUpstream(provider), await startUpstream(provider)];
   const app = await startInProcess({
     headers: 'both',
@@ -41,7 +41,7 @@ async function startGateway(settings: object = {}) {
 }
 
 it('passes the 429 on without our quota, and does not send the request again', async () => {
-  await using gateway = await startGateway();
+  await using gateway = await startWithProvider();
   const reply = await gateway.call('a', { 'Retry-After': '30', 'X-RateLimit-Remaining': '0' });
 
   assert.equal(reply.status, 429);
@@ -53,7 +53,7 @@ it('passes the 429 on without our quota, and does not send the request again', a
 });
 
 it('adds no quota to the 429 without follow either, and keeps that of the upstream', async () => {
-  await using gateway = await startGateway({ follow: false });
+  await using gateway = await startWithProvider({ follow: false });
   const quotaOf = (reply: Reply) => [
     reply.header('ratelimit'),
     reply.header('x-ratelimit-remaining'),
@@ -66,7 +66,7 @@ it('adds no quota to the 429 without follow either, and keeps that of the upstre
 });
 
 it('pauses only the key, for the time that the upstream names, and at most 60 s', async () => {
-  await using gateway = await startGateway();
+  await using gateway = await startWithProvider();
   const sent = 'Sun, 06 Nov 1994 08:49:00 GMT';
   const cases: [seconds: number, headers: Record<string, string>][] = [
     [30, { 'Retry-After': '30' }],
@@ -92,7 +92,7 @@ it('pauses only the key, for the time that the upstream names, and at most 60 s'
 });
 
 it('pauses for a second without a valid time', async () => {
-  await using gateway = await startGateway({ wait: '20s' });
+  await using gateway = await startWithProvider({ wait: '20s' });
   const values = ['', '0', '-5', 'soon', 'Sunday', 'Sun, 06 Nov 1994 08:49:40 GMT'];
   const checks = values.map(async (value, i) => {
     const before = performance.now();
@@ -104,13 +104,13 @@ it('pauses for a second without a valid time', async () => {
 });
 
 it('pauses nothing if the body says that the credit is used up', async () => {
-  await using gateway = await startGateway();
+  await using gateway = await startWithProvider();
   await gateway.call('a', { body: '{"error":{"code":"insufficient_quota"}}' });
   assert.equal((await gateway.call('a')).status, 200);
 });
 
 it('with wait, a request waits for the end of a short pause, but not of a long one', async () => {
-  await using gateway = await startGateway({ wait: '20s' });
+  await using gateway = await startWithProvider({ wait: '20s' });
   const before = performance.now();
   await gateway.call('a', { 'retry-after-ms': '300' });
   assert.equal((await gateway.call('a')).status, 200);
@@ -123,7 +123,7 @@ it('with wait, a request waits for the end of a short pause, but not of a long o
 });
 
 it('shows a pause in the log, the metrics, the explanation and the error of a client', async () => {
-  await using gateway = await startGateway({ rate: '6000/1m', wait: '1s' });
+  await using gateway = await startWithProvider({ rate: '6000/1m', wait: '1s' });
   const { app } = gateway;
   const explain = async (key: string): Promise<Record<string, unknown>> => {
     const response = await fetch(`${app.adminUrl}/v1/explain`, {
@@ -164,7 +164,7 @@ it('shows a pause in the log, the metrics, the explanation and the error of a cl
 it('pauses nothing without follow, in shadow mode, or for an unlimited key', async () => {
   const unlimited = { overrides: [{ key: 'a', unlimited: true }] };
   for (const settings of [{ follow: false }, { mode: 'shadow' }, unlimited]) {
-    await using gateway = await startGateway(settings);
+    await using gateway = await startWithProvider(settings);
     await gateway.call('a', { 'Retry-After': '30' });
     assert.equal((await gateway.call('a')).status, 200);
   }

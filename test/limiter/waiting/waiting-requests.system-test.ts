@@ -13,7 +13,7 @@ import { formatRequest, HttpConnection, request } from '../../support/clients/ht
 import { openSession } from '../../support/clients/node-http2.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -435,7 +435,7 @@ describe('a shutdown while a request waits', () => {
 
   for (const workers of [1, 2]) {
     it(`denies the request if the limit has no room in time, with workers: ${workers}`, async (t) => {
-      const start = (config: object) => startGateway({ config });
+      const start = (config: object) => startAsChildProcess({ config });
       const busy = await startBusy(t, start, () => ({ workers, shutdownTimeout: '4s' }));
       const clients = [await busy.send(), await busy.send()];
       await busy.queued(clients.length);

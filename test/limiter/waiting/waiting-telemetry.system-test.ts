@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startCollector } from '../../support/stand-ins/otlp-collector.ts';
@@ -37,7 +37,7 @@ describe('waiting requests', () => {
         if (message.url === '/holds') await release.promise;
         response.end('ok');
       });
-      await using gateway = await startGateway({
+      await using gateway = await startAsChildProcess({
         config: {
           listen: '127.0.0.1:0',
           admin: { listen: '127.0.0.1:0' },
@@ -110,7 +110,7 @@ describe('waiting requests', () => {
 
   it('are on the dashboard', async () => {
     await using browser = await startBrowser();
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       config: {
         listen: '127.0.0.1:0',
         admin: { listen: '127.0.0.1:0' },

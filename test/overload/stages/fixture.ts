@@ -15,7 +15,7 @@ import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { bytes, requestHead } from '../../support/inputs/wire.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { unixSocketsOf } from '../../support/machine/proc.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -69,7 +69,7 @@ const HEAP_FLAGS = '--max-old-space-size=256 --max-semi-space-size=8';
 
 /** Makes a Sluice process smaller than usual. */
 export interface Capacity {
-  /** The program and its first arguments, as for `startGateway`. */
+  /** The program and its first arguments, as for `startAsChildProcess`. */
   readonly program: readonly string[];
   /** Additional settings in the section `server`. */
   readonly server: object;
@@ -138,7 +138,7 @@ export class Fixture implements AsyncDisposable {
       fixture.#listPeers(fixture.ports.peers);
       await fixture.#startServers(join(certificates.dir, UPSTREAM_SOCKET));
       const config = configure(features, fixture.ports, certificates, timeout, capacity);
-      const gateway = await startGateway({
+      const gateway = await startAsChildProcess({
         config,
         ...(capacity && { program: capacity.program }),
         env: { NODE_OPTIONS: HEAP_FLAGS },

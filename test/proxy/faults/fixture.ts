@@ -10,8 +10,8 @@ import { json, text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
-import type { Gateway, GatewayOptions } from '../../support/instances/gateway-process.ts';
-import { FROM_SOURCES, startGateway } from '../../support/instances/gateway-process.ts';
+import type { ChildProcessOptions, Gateway } from '../../support/instances/gateway-process.ts';
+import { FROM_SOURCES, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -94,7 +94,7 @@ export class Fixture implements AsyncDisposable {
 
   static async #start(
     transport: Transport,
-    optionsOf: (parts: Parts) => GatewayOptions,
+    optionsOf: (parts: Parts) => ChildProcessOptions,
   ): Promise<Fixture> {
     await using resources = new AsyncDisposableStack();
     const dir = temporaryFolder('faults');
@@ -114,7 +114,7 @@ export class Fixture implements AsyncDisposable {
     const loggedBugs: string[] = [];
     const parts = { transport, dir, certificates, upstreams, forwardAuthPort, loggedBugs };
 
-    const gateway = await startGateway({
+    const gateway = await startAsChildProcess({
       ...optionsOf(parts),
       onLogLine: (line) => {
         if (line.includes('"msg":"unexpected error')) loggedBugs.push(line);

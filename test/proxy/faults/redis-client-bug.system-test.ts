@@ -1,7 +1,7 @@
 /** A bug that belongs to no connection is not contained, because it affects all requests. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -20,7 +20,7 @@ const preloadFor = (port: number): string => `
 it('a bug in the client of Redis ends the process', async () => {
   await using redis = await startRedis();
   const preload = `data:text/javascript,${encodeURIComponent(preloadFor(redis.port))}`;
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: {
       redis: { url: redis.url },
       limits: { all: { key: 'global', rate: '100000/1m', sharing: 'redis' } },

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer, get } from 'node:http';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -45,7 +45,7 @@ it('the addresses of a name that is gone get no new connections, until it return
     target: { servers: ['http://_http._tcp.target.test'] },
     silent: { servers: [`http://silent.test:${port}`] },
   };
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     program: [...usingNameServer(t, `${NET}.53`), process.execPath, 'src/main.ts'],
     config: {
       listen: '127.0.0.1:0',

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -24,7 +24,7 @@ it('all processes use a new password, and a new worker starts despite a rejected
   writeFileSync(join(limits, 'edge.yaml'), JSON.stringify(DOMAIN));
 
   const http = `127.0.0.1:${await freePort()}`;
-  await using gateway = await startGateway({
+  await using gateway = await startAsChildProcess({
     config: {
       admin: { listen: '127.0.0.1:0' },
       workers: 2,

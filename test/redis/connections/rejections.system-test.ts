@@ -14,7 +14,7 @@ import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { request } from '../../support/clients/http.ts';
 import type { CommandResult } from '../../support/instances/gateway-process.ts';
-import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
@@ -149,7 +149,7 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
 
   it('a user with the minimum permissions starts', async () => {
     await redis.cli('ACL', 'SETUSER', 'dave', ...USER);
-    await using gateway = await startGateway({ config: configOf(as('dave:pw', redis)) });
+    await using gateway = await startAsChildProcess({ config: configOf(as('dave:pw', redis)) });
     assert.equal(await gateway.stop(), 0);
     assert.equal(gateway.stderrWithoutGreeting(), '');
     const left = (await redis.cli('KEYS', '*'))
@@ -163,7 +163,7 @@ describe('Redis is unreachable at start, and lacks a command', () => {
   it('logs the command when Redis returns, and keeps running', async () => {
     await using redis = await startRedis({ args: ['--rename-command', 'SETRANGE', ''] });
     await redis.kill9();
-    await using gateway = await startGateway({ config: configOf({ url: redis.url }) });
+    await using gateway = await startAsChildProcess({ config: configOf({ url: redis.url }) });
     await redis.restart();
     await eventually('the command is logged', () =>
       gateway.stdout().includes('server does not support SETRANGE'),
@@ -260,7 +260,7 @@ describe('a Redis in protected mode', { skip: withoutSecondLoopback }, () => {
     await redis.cli('CONFIG', 'SET', 'protected-mode', 'no');
     await using upstream = await startUpstream();
     const config = configOf({ url }, upstream.url);
-    await using gateway = await startGateway({ config });
+    await using gateway = await startAsChildProcess({ config });
     if (!(await protect())) return t.skip('this Redis trusts all loopback addresses');
 
     await redis.cli('CLIENT', 'KILL', 'TYPE', 'normal');
@@ -282,8 +282,8 @@ it('a slot that moves is not a missing permission', async () => {
 
   // The first check runs on the old node, and deletes its key. The second is redirected.
   const config = configOf({ cluster: [from.url] });
-  await using _first = await startGateway({ config });
-  await using _second = await startGateway({ config });
+  await using _first = await startAsChildProcess({ config });
+  await using _second = await startAsChildProcess({ config });
 });
 
 describe('a primary behind sentinels rejects the instance', () => {
@@ -345,7 +345,7 @@ describe('sentinels reject the instance', () => {
   it('they monitor another primary: starts, and logs a warning', async () => {
     await using sentinel = await startRedisSentinel({ replicas: 0 });
     const nodes = sentinel.addresses.map(({ host, port }) => `${host}:${port}`);
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       config: configOf({ sentinel: { name: 'other', nodes } }),
     });
     await eventually('the message is logged', () =>
@@ -369,7 +369,7 @@ describe('Redis revokes access while the instance runs', { concurrency: 2 }, () 
       await using redis = await startRedis();
       await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
       await using upstream = await startUpstream();
-      await using gateway = await startGateway({
+      await using gateway = await startAsChildProcess({
         config: configOf(as('bob:pw', redis), upstream.url),
       });
       assert.equal((await request({ port: gateway.port })).status, 200);

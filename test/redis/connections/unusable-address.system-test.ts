@@ -12,7 +12,7 @@ import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { readAclRule } from '../../support/docs/redis-acl-rule.ts';
 import { startInProcess } from '../../support/instances/app.ts';
-import { runSluice, startGateway } from '../../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -135,7 +135,7 @@ describe('a cluster of one shard in redis.url', () => {
     const [from, to] = cluster.nodes;
     assert.ok(from && to);
     const config = { ...configOf({ url: from.url }), workers: 2 };
-    await using gateway = await startGateway({ config });
+    await using gateway = await startAsChildProcess({ config });
 
     const toId = await to.cli('CLUSTER', 'MYID');
     // Reassigning the slots leaves their keys behind, but takes far less time than a resharding.
@@ -146,7 +146,7 @@ describe('a cluster of one shard in redis.url', () => {
     await eventually('the first node knows the new owner', async () =>
       (await from.cli('CLUSTER', 'SLOTS')).includes(toId),
     );
-    await assert.rejects(startGateway({ config }), /node of a Redis Cluster/);
+    await assert.rejects(startAsChildProcess({ config }), /node of a Redis Cluster/);
 
     const children = readFileSync(`/proc/${gateway.pid}/task/${gateway.pid}/children`, 'utf8');
     process.kill(Number.parseInt(children, 10), 'SIGKILL');

@@ -3,7 +3,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { Agent, get } from 'node:http';
 import { join } from 'node:path';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { MAIN_FILE, startGateway } from '../../support/instances/gateway-process.ts';
+import { MAIN_FILE, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import type { GatewayRole, Seeds } from './schedule.ts';
 import { GATEWAYS } from './schedule.ts';
 import { REDIS_PORT, SENTINEL_PORT } from './server.ts';
@@ -87,7 +87,7 @@ export class Instance implements AsyncDisposable {
   /** Kills the current process, if there is one, and starts another. Rejects if that one exits. */
   async restart(): Promise<void> {
     await this.#kill();
-    this.#gateway = await startGateway({
+    this.#gateway = await startAsChildProcess({
       config: this.#config(),
       netns: this.host.namespace.netns,
       program: this.#world.withNames([process.execPath, MAIN_FILE]),

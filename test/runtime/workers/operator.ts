@@ -13,7 +13,7 @@ import type { KeyPair } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { logLines } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
@@ -93,7 +93,7 @@ export class Operator implements AsyncDisposable {
       certificates,
     };
     const first = versionOf(site, 0);
-    const gateway = resources.use(await startGateway({ config: first.config }));
+    const gateway = resources.use(await startAsChildProcess({ config: first.config }));
     const operator = new Operator(site, gateway, random, resources.move());
     operator.files.push({ ...first, savedAt: 0, earlierLogLines: 0 });
     return operator;

@@ -6,7 +6,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { request } from '../../support/clients/http.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { ANY_PORTS, FROM_SOURCES, startGateway } from '../../support/instances/gateway-process.ts';
+import {
+  ANY_PORTS,
+  FROM_SOURCES,
+  startAsChildProcess,
+} from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -72,7 +76,7 @@ describe('a reload fails and changes nothing', () => {
   for (const [bug, expected] of Object.entries(BUGS)) {
     it(`if the configuration triggers the bug ${bug}`, async () => {
       const port = await freePort();
-      await using gateway = await startGateway({
+      await using gateway = await startAsChildProcess({
         config: site(port, 'old'),
         ...WITH_PLANTED_BUGS,
       });
@@ -90,7 +94,7 @@ describe('a reload fails and changes nothing', () => {
 
   it('if a replacement cannot start with the configuration', async () => {
     const port = await freePort();
-    await using gateway = await startGateway({ config: site(port, 'old') });
+    await using gateway = await startAsChildProcess({ config: site(port, 'old') });
     const database = copyDatabase(gateway);
     const [victim = 0] = workersOf(gateway);
 
@@ -109,7 +113,7 @@ describe('a reload fails and changes nothing', () => {
 describe('a reload succeeds', () => {
   it('while a worker cannot start with the previous configuration', async () => {
     const port = await freePort();
-    await using gateway = await startGateway({ config: site(port, 'old') });
+    await using gateway = await startAsChildProcess({ config: site(port, 'old') });
     const database = copyDatabase(gateway);
     write(gateway, site(port, 'with a database', { geoip: database }));
     assert.notEqual((await reload(gateway)).result, 'failure');
@@ -130,7 +134,7 @@ describe('a reload succeeds', () => {
     await using busy = await startUpstream();
     const port = await freePort();
     const certificates = [await files.issue('server', 'IP:127.0.0.1')];
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       config: site(port, 'old', { tls: { certificates } }),
     });
 
@@ -172,7 +176,7 @@ describe('the watch over workers', { concurrency: true }, () => {
     ];
     const config = (version: string) =>
       site(port, version, { ...withPermit, routes: routesOf(version) });
-    await using gateway = await startGateway({ config: config('old') });
+    await using gateway = await startAsChildProcess({ config: config('old') });
     const [frozen = 0, other = 0] = workersOf(gateway);
 
     {
@@ -196,7 +200,7 @@ describe('the watch over workers', { concurrency: true }, () => {
 
   it('an instance is not ready after it has given up all of its workers', async () => {
     const port = await freePort();
-    await using gateway = await startGateway({ config: site(port, 'old') });
+    await using gateway = await startAsChildProcess({ config: site(port, 'old') });
     // Without the file, no replacement makes the instance ready before the test has looked.
     const database = copyDatabase(gateway);
     write(gateway, site(port, 'new', { geoip: database }));
@@ -213,7 +217,7 @@ describe('the watch over workers', { concurrency: true }, () => {
 
   it('a worker that hangs before it has loaded is replaced after 60 seconds', async () => {
     const config = site(await freePort(), 'old');
-    await using gateway = await startGateway({ config, ...WITH_FROZEN_REPLACEMENT });
+    await using gateway = await startAsChildProcess({ config, ...WITH_FROZEN_REPLACEMENT });
     const frozen = await replaceOneWorker(gateway);
 
     const exit = await eventually(
@@ -228,7 +232,7 @@ describe('the watch over workers', { concurrency: true }, () => {
   for (const paused of ['the supervisor', 'all processes'] as const) {
     it(`a long pause of ${paused} kills neither a serving nor a starting worker`, async () => {
       const config = site(await freePort(), 'old');
-      await using gateway = await startGateway({ config, ...WITH_FROZEN_REPLACEMENT });
+      await using gateway = await startAsChildProcess({ config, ...WITH_FROZEN_REPLACEMENT });
       const starting = await replaceOneWorker(gateway);
       const workers = workersOf(gateway);
       await eventually('the new worker has stopped itself', () =>

@@ -4,7 +4,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { after, before, describe, it } from 'node:test';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -56,7 +56,7 @@ describe('two workers', { concurrency: 3 }, () => {
         ...(sharing === 'mesh' && { peers }),
         limits: { 'per-client': { key: 'ip', rate: '100/1h', sharing } },
       };
-      await using gateway = await startGateway({ config: config(extra) });
+      await using gateway = await startAsChildProcess({ config: config(extra) });
       assert.deepEqual(
         await statuses(gateway, 150),
         new Map([
@@ -85,7 +85,7 @@ describe('two workers', { concurrency: 3 }, () => {
       routes: [{ upstream: 'shop', requireCustomer: true }],
       limits: {},
     };
-    await using gateway = await startGateway({ config: config(extra) });
+    await using gateway = await startAsChildProcess({ config: config(extra) });
     assert.deepEqual(await statuses(gateway, 10), new Map([[503, 10]]));
     const readiness = async () => (await fetch(`${gateway.adminUrl}/readyz`)).status;
     assert.equal(await readiness(), 503);
@@ -107,7 +107,7 @@ describe('two workers', { concurrency: 3 }, () => {
       { match: { path: '/own' }, upstream: 'shop', limits: ['own'] },
       { upstream: 'shop', limits: ['rate', 'permits'] },
     ];
-    await using gateway = await startGateway({ config: config({ limits, routes }) });
+    await using gateway = await startAsChildProcess({ config: config({ limits, routes }) });
     // One connection stays with one worker.
     await using connection = await HttpConnection.open(gateway.port);
     const statusOf = async (path: string): Promise<number> => {
@@ -128,7 +128,7 @@ describe('two workers', { concurrency: 3 }, () => {
   });
 
   it('add their processes to valid metrics, also while one of them is frozen', async () => {
-    await using gateway = await startGateway({ config: config() });
+    await using gateway = await startAsChildProcess({ config: config() });
     const limits = readFileSync(`/proc/${gateway.pid}/limits`, 'utf8');
     const maxFdsOfThree = 3 * Number(/^Max open files\s+(\d+)/m.exec(limits)?.[1]);
     const maxFds = (): Promise<number> => metric(gateway.adminUrl, /^process_max_fds /);
@@ -154,13 +154,13 @@ describe('two workers', { concurrency: 3 }, () => {
 
   it('divide the share of their instance until Redis is reachable', async () => {
     const redis = { url: `redis://127.0.0.1:${await freePort()}`, instances: 2 };
-    await using gateway = await startGateway({ config: config({ redis }) });
+    await using gateway = await startAsChildProcess({ config: config({ redis }) });
     const allowed = (await statuses(gateway, 300)).get(200) ?? 0;
     assert.ok(allowed > 0 && allowed <= 50, `${allowed} requests were allowed`);
   });
 
   it('block a client everywhere, also after one of them was replaced', async () => {
-    await using gateway = await startGateway({ config: config() });
+    await using gateway = await startAsChildProcess({ config: config() });
     const headers = { 'content-type': 'application/json' };
     await fetch(`${gateway.adminUrl}/v1/blocked/127.0.0.1`, { method: 'PUT', headers, body: '{}' });
     await eventually('both block it', async () => (await statuses(gateway, 20)).get(403) === 20);
@@ -174,7 +174,7 @@ describe('two workers', { concurrency: 3 }, () => {
   });
 
   it('a worker that is killed loses only its requests, and is replaced', async () => {
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       config: config({ limits: { 'per-client': { key: 'ip', rate: '1000000/1h' } } }),
     });
     const [victim = 0] = workersOf(gateway);
@@ -216,7 +216,7 @@ describe('two workers', { concurrency: 3 }, () => {
   });
 
   it('a worker that exits during a reload restarts with the new configuration', async () => {
-    await using gateway = await startGateway({ config: config() });
+    await using gateway = await startAsChildProcess({ config: config() });
     const [victim = 0] = workersOf(gateway);
     process.kill(victim, 'SIGSTOP');
     const limits = { 'per-client': { key: 'ip', rate: '1/1h' } };
@@ -237,7 +237,7 @@ describe('two workers', { concurrency: 3 }, () => {
   it('a worker that cannot start is retried, and delays no reload or shutdown', async () => {
     await using redis = await startRedis();
     const limits = { 'per-client': { key: 'ip', rate: '100/1h', sharing: 'redis' } };
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       config: config({ redis: { url: redis.url, timeout: PATIENCE }, limits }),
     });
     const [victim = 0] = workersOf(gateway);
@@ -257,7 +257,7 @@ describe('two workers', { concurrency: 3 }, () => {
   });
 
   it('are not ready while none of them runs', async () => {
-    await using gateway = await startGateway({ config: config() });
+    await using gateway = await startAsChildProcess({ config: config() });
     const statusOf = async (): Promise<number> =>
       (await fetch(`${gateway.adminUrl}/readyz`)).status;
     assert.equal(await statusOf(), 200);
@@ -268,7 +268,7 @@ describe('two workers', { concurrency: 3 }, () => {
   });
 
   it('exit silently when their supervisor is killed under load', async () => {
-    await using gateway = await startGateway({ config: config() });
+    await using gateway = await startAsChildProcess({ config: config() });
     const workers = workersOf(gateway);
     let isRunning = true;
     const clients = Array.from({ length: 16 }, async () => {
@@ -290,7 +290,7 @@ describe('two workers', { concurrency: 3 }, () => {
   it('report the busiest keys of all limits', async () => {
     const names = Array.from({ length: 60 }, (_, i) => `limit-${i}`);
     const limits = Object.fromEntries(names.map((name) => [name, { key: 'ip', rate: '100/1h' }]));
-    await using gateway = await startGateway({
+    await using gateway = await startAsChildProcess({
       config: config({ limits, routes: [{ upstream: 'shop', limits: names }] }),
     });
     assert.equal((await request({ port: gateway.port })).status, 200);
@@ -306,7 +306,7 @@ describe('two workers', { concurrency: 3 }, () => {
     await using slow = await startUpstream(
       (_request, response) => void setTimeout(() => response.end('late'), 500),
     );
-    await using gateway = await startGateway({ config: config() });
+    await using gateway = await startAsChildProcess({ config: config() });
     assert.ok(gateway.configFile);
     const changed = config({ upstreams: { shop: { servers: [slow.url] } } });
     writeFileSync(gateway.configFile, JSON.stringify(changed));
@@ -325,9 +325,9 @@ describe('two workers', { concurrency: 3 }, () => {
   });
 
   it('report an address that is in use', async () => {
-    await using gateway = await startGateway({ config: config() });
+    await using gateway = await startAsChildProcess({ config: config() });
     await assert.rejects(
-      startGateway({ config: config({ listen: `127.0.0.1:${gateway.port}` }) }),
+      startAsChildProcess({ config: config({ listen: `127.0.0.1:${gateway.port}` }) }),
       /cannot listen on .*: address in use/,
     );
   });

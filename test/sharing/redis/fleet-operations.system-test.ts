@@ -8,7 +8,7 @@ import { after, before, describe, it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import type { Fleet, FleetOptions } from '../../support/instances/redis-fleet.ts';
 import { count, fleetConfig, startFleet } from '../../support/instances/redis-fleet.ts';
@@ -284,7 +284,7 @@ describe('a failure', () => {
     const limit = { algorithm: 'concurrency', max: 4, leaseTime: '5s' };
     const options = { redisUrl: redis.url, upstream: upstream.url, limit, gateways: 1 };
     await using fleet = await startFleet(options);
-    await using doomed = await startGateway({ config: fleetConfig(options) });
+    await using doomed = await startAsChildProcess({ config: fleetConfig(options) });
     const [survivor] = fleet.gateways;
     assert.ok(survivor);
     const lost = Array.from({ length: 4 }, () => status(doomed, 'k').catch(() => 0));

@@ -7,7 +7,7 @@ import { after, before, describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { readAclRule } from '../../support/docs/redis-acl-rule.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startGateway } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -62,7 +62,7 @@ describe('two teams on one cluster', () => {
     gateways = await Promise.all(
       TEAMS.map((team) =>
         Promise.all(
-          [0, 1].map(() => startGateway({ config: configOf(team, cluster, upstream.url) })),
+          [0, 1].map(() => startAsChildProcess({ config: configOf(team, cluster, upstream.url) })),
         ),
       ),
     );

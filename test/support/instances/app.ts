@@ -20,7 +20,7 @@ import type { Gateway } from './gateway-process.ts';
 import { ANY_PORTS } from './gateway-process.ts';
 import { stopWithoutTimeout } from './shutdown-wait.ts';
 
-/** Use `startGateway` instead if a test needs signals, a crash, flags or environment variables. */
+/** Use `startAsChildProcess` if a test needs signals, a crash, flags or environment variables. */
 export interface RunningApp
   extends AsyncDisposable,
     Pick<Gateway, 'url' | 'adminUrl' | 'port' | 'adminPort' | 'stdout'> {

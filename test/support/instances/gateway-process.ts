@@ -29,7 +29,7 @@ const DEMO_HINT = /^demo: .*\n.*\nTo protect your own service: .*\n/m;
 /** Keeps an instance off the default ports, on which two tests would collide. */
 export const ANY_PORTS = { listen: '127.0.0.1:0', admin: { listen: '127.0.0.1:0' } };
 
-export interface GatewayOptions {
+export interface ChildProcessOptions {
   /** YAML text, or an object that is added to {@link ANY_PORTS}. It goes into a temporary file. */
   readonly config?: string | object;
   /** Arguments after `run`, instead of or in addition to `config`. */
@@ -84,7 +84,7 @@ export interface CommandResult {
  * Starts `sluice run` and waits until it reports its addresses. Rejects with its output if it exits
  * first.
  */
-export async function startGateway(options: GatewayOptions): Promise<Gateway> {
+export async function startAsChildProcess(options: ChildProcessOptions): Promise<Gateway> {
   const dir = temporaryFolder('gateway');
   const configFile = options.config === undefined ? undefined : join(dir, 'sluice.yaml');
   if (configFile !== undefined) {
@@ -144,7 +144,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
 /** Runs `sluice ARGS` until it exits. Kills it after three minutes. */
 export async function runSluice(
   args: readonly string[],
-  options: Pick<GatewayOptions, 'env' | 'cwd' | 'program'> & { readonly input?: string } = {},
+  options: Pick<ChildProcessOptions, 'env' | 'cwd' | 'program'> & { readonly input?: string } = {},
 ): Promise<CommandResult> {
   const child = spawnSluice(args, options, options.input === undefined ? 'ignore' : 'pipe');
   child.stdin?.end(options.input);
@@ -159,7 +159,7 @@ export async function runSluice(
 
 function spawnSluice(
   args: readonly string[],
-  options: Pick<GatewayOptions, 'env' | 'cwd' | 'program' | 'netns' | 'memory'>,
+  options: Pick<ChildProcessOptions, 'env' | 'cwd' | 'program' | 'netns' | 'memory'>,
   stdin: 'ignore' | 'pipe' = 'ignore',
 ): ChildProcess {
   const command = [...(options.program ?? [process.execPath, MAIN_FILE]), ...args];

@@ -16,7 +16,7 @@ import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { eventually } from '../time/eventually.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 import type { Gateway } from './gateway-process.ts';
-import { startGateway } from './gateway-process.ts';
+import { startAsChildProcess } from './gateway-process.ts';
 
 export type PeerSharingName = ReplicatedSharing | LeaderSharingName;
 
@@ -39,7 +39,7 @@ export interface PeerFleetOptions {
   readonly network?: Network;
   /** Milliseconds to wait until an instance listens. Default 30,000. */
   readonly readyWithin?: number;
-  /** The command that starts Sluice. Default: that of `startGateway`. */
+  /** The command that starts Sluice. Default: that of `startAsChildProcess`. */
   readonly program?: readonly string[];
 }
 
@@ -141,7 +141,7 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
       ...options.moreOf?.(i),
     };
     const launch = ({ peers, more }: ChangedSettings = {}): Promise<Gateway> =>
-      startGateway({
+      startAsChildProcess({
         config: { ...config, peers: config.peers && { ...config.peers, ...peers }, ...more },
         ...(options.program && { program: options.program }),
         readyWithin: options.readyWithin ?? PATIENCE_MS,

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { startGateway } from '../../../test/support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../../../test/support/machine/child.ts';
 import { limitMemory } from '../../../test/support/machine/memory-limit.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
@@ -62,7 +62,7 @@ export async function startShippedSluice(
   const memory = pod.memoryMib > 0 ? limitMemory(pod.memoryMib * 1024 ** 2) : undefined;
   cleanup.use(memory);
   const gateway = cleanup.use(
-    await startGateway({
+    await startAsChildProcess({
       env: { ...image.env, SLUICE_WARM_UP: 'on' },
       program: [...outputTo(pipe), process.execPath, ...TRACE_FULL_COLLECTIONS, image.main],
       cwd: setting.dir,

@@ -1,6 +1,6 @@
 /** Starts Sluice from the sources of this or another checkout, for the proxy benchmark. */
 import { join } from 'node:path';
-import { startGateway } from '../../../test/support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
 import type { Running, Setting } from '../contestant.ts';
 import { WINDOW_SECONDS } from '../contestant.ts';
 
@@ -31,7 +31,7 @@ export async function startSluice(setting: Setting, failure = REQUIRE_REDIS): Pr
   const { timeout } = failure;
   const limits = limitsOf(setting, failure);
   const redirection = accessLog ? outputTo(join(setting.dir, 'access.log')) : [];
-  const gateway = await startGateway({
+  const gateway = await startAsChildProcess({
     // Tests skip the warm-up at the start, but users have it, and it affects code and memory.
     env: { NODE_ENV: 'production', SLUICE_WARM_UP: 'on' },
     program: [...redirection, process.execPath, join(checkout, 'bin/sluice.cjs')],

@@ -1,7 +1,7 @@
 /** Lets many hosts ask a few instances on a Redis Cluster through forward auth. */
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { startGateway } from '../../../test/support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
 import { metric } from '../../../test/support/instances/metrics.ts';
 import { end, spawnOwned } from '../../../test/support/machine/child.ts';
 import { freePort } from '../../../test/support/machine/free-port.ts';
@@ -44,7 +44,7 @@ export async function measureHosts(count: number, timeoutMs: number, signal: Abo
       upstreams: { unused: { servers: ['http://127.0.0.1:9'] } },
       routes: [{ upstream: 'unused', limits: ['quota'] }],
     };
-    const gateway = stack.use(await startGateway({ config, env: { SLUICE_WARM_UP: 'on' } }));
+    const gateway = stack.use(await startAsChildProcess({ config, env: { SLUICE_WARM_UP: 'on' } }));
     const driver = spawnOwned(process.execPath, [DRIVER_FILE], { stdio: [0, 1, 2, 'ipc'] });
     stack.defer(async () => void (await end(driver, 'SIGKILL')));
     const round: Round = { port, hosts: hosts.filter((_, n) => n % INSTANCES === index) };

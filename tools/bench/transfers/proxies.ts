@@ -2,7 +2,7 @@
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { KeyPair } from '../../../test/support/inputs/certificates.ts';
-import { startGateway } from '../../../test/support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
 import { freePort } from '../../../test/support/machine/free-port.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
 import { startServer } from '../process.ts';
@@ -89,7 +89,7 @@ export async function startSluice(
 ): Promise<RunningProxy> {
   const http2 = protocol === 'http2-upstream';
   const certificates = [{ cert: certificate.cert, key: certificate.key }];
-  const gateway = await startGateway({
+  const gateway = await startAsChildProcess({
     env: { NODE_ENV: 'production', SLUICE_WARM_UP: 'off' },
     program: [process.execPath, join(checkout, 'bin/sluice.cjs')],
     config: {

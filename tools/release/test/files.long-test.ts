@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 import { parse } from 'yaml';
 import { request } from '../../../test/support/clients/http.ts';
 import { parsePage } from '../../../test/support/docs/markdown.ts';
-import { runSluice, startGateway } from '../../../test/support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
 import { copyLibraries } from '../../../test/support/machine/libraries.ts';
 import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
@@ -111,7 +111,7 @@ describe('the files of a release', () => {
       'for folder in proc dev; do mount --rbind /$folder "$0/$folder"; done; exec chroot "$0" "$@"';
     const program = ['unshare', '--mount', 'sh', '-ec', isolate, root, '/sluice'];
     const env = { NODE_EXTRA_CA_CERTS: '' };
-    await using gateway = await startGateway({ program, args: ['/sluice.yaml'], env });
+    await using gateway = await startAsChildProcess({ program, args: ['/sluice.yaml'], env });
     const admin = `127.0.0.1:${gateway.adminPort}`;
     const report = await runSluice(['status', '--admin', admin], { program, env });
     assert.deepEqual([report.code, report.stderr], [0, '']);

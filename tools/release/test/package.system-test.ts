@@ -16,7 +16,7 @@ import { request } from '../../../test/support/clients/http.ts';
 import { sendAndReset } from '../../../test/support/clients/resets.ts';
 import { createCertificates } from '../../../test/support/inputs/certificates.ts';
 import { plainRecord, RECORD, requestHead } from '../../../test/support/inputs/wire.ts';
-import { runSluice, startGateway } from '../../../test/support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
 import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
@@ -122,7 +122,7 @@ describe('the npm package', { concurrency: 3 }, () => {
   for (const release of SUPPORTED) {
     it(`runs on Node.js ${release}`, async () => {
       const program = [node(release), sluice];
-      await using gateway = await startGateway({
+      await using gateway = await startAsChildProcess({
         program,
         args: [...anyPort, '--redis', redis.url],
         cwd: app,
@@ -148,7 +148,7 @@ describe('the npm package', { concurrency: 3 }, () => {
         workers: 2,
         routes: [{ respond: { status } }],
       });
-      await using gateway = await startGateway({
+      await using gateway = await startAsChildProcess({
         program: [node(release), sluice],
         config: respondWith(204),
         cwd: app,
@@ -166,7 +166,7 @@ describe('the npm package', { concurrency: 3 }, () => {
     it(`serves TLS on Node.js ${release}, and survives resets`, async (t) => {
       const { cert, key, remove } = await createCertificates();
       t.after(remove);
-      await using gateway = await startGateway({
+      await using gateway = await startAsChildProcess({
         program: [node(release), sluice],
         config: {
           workers: 1,
@@ -205,7 +205,7 @@ describe('the npm package', { concurrency: 3 }, () => {
 
   it('runs from a checkout on the oldest Node.js that a checkout accepts', async () => {
     const program = [node('24.0.0'), join(ROOT, 'bin/sluice.cjs')];
-    await using gateway = await startGateway({ program, args: anyPort });
+    await using gateway = await startAsChildProcess({ program, args: anyPort });
     assert.equal((await request({ port: gateway.port })).status, 200);
   });
 
@@ -269,7 +269,7 @@ describe('the npm package', { concurrency: 3 }, () => {
     const args = ['--upstream', upstream.url, '--limit', '10/10s', ...anyPort];
     const program = ['npx', '--yes', `./${basename(archive)}`];
     const startedAt = performance.now();
-    await using gateway = await startGateway({ program, args, cwd: dir, env });
+    await using gateway = await startAsChildProcess({ program, args, cwd: dir, env });
     const statuses: number[] = [];
     for (let i = 0; i < 11; i++) statuses.push((await request({ port: gateway.port })).status);
     t.diagnostic(`throttles after ${((performance.now() - startedAt) / 1_000).toFixed(1)} s`);

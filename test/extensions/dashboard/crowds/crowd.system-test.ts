@@ -5,7 +5,7 @@ import type { ShownCrowd } from '../../../../src/cli/crowd-table.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
-import { runSluice, startGateway } from '../../../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../../../support/instances/gateway-process.ts';
 import { metric } from '../../../support/instances/metrics.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -69,7 +69,7 @@ describe('a crowd of clients', () => {
     const redis = await startRedis();
     await using _redis = { [Symbol.asyncDispose]: () => redis.stop() };
     const config = { ...CONFIG, redis: { url: redis.url, timeout: PATIENCE } };
-    await using withWorkers = await startGateway({ config: { ...config, workers: 2 } });
+    await using withWorkers = await startAsChildProcess({ config: { ...config, workers: 2 } });
     await using other = await startInProcess(config);
     await visit(withWorkers.port, 40, SCRAPER);
     await visit(withWorkers.port, 40, SCRAPER);

@@ -5,7 +5,7 @@ import type { Browser, Page } from 'playwright-core';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { Gateway } from '../../../support/instances/gateway-process.ts';
-import { startGateway } from '../../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../../support/instances/gateway-process.ts';
 import { startPeerFleet, TOKEN } from '../../../support/instances/peer-fleet.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
@@ -45,8 +45,8 @@ describe('the dashboard of a fleet', () => {
     const redis = await startRedis();
     t.after(() => redis.stop());
     const config = configWithRedis(redis.url);
-    await using idle = await startGateway({ config });
-    await using busy = await startGateway({ config: { ...config, workers: 2 } });
+    await using idle = await startAsChildProcess({ config });
+    await using busy = await startAsChildProcess({ config: { ...config, workers: 2 } });
     await using watched = await openPage(browser, idle.adminUrl);
     const { page, errors } = watched;
     await shows(page, '#not-throttled', /^No client is throttled/);
@@ -71,7 +71,7 @@ describe('the dashboard of a fleet', () => {
     const redis = await startRedis();
     t.after(() => redis.stop());
     const config = configWithRedis(redis.url);
-    await using gateway = await startGateway({ config: { ...config, workers: 2 } });
+    await using gateway = await startAsChildProcess({ config: { ...config, workers: 2 } });
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page } = watched;
 
@@ -88,7 +88,7 @@ describe('the dashboard of a fleet', () => {
     const silent = Array.from({ length: 2_999 }, (_, i) => ['99999999999999', `silent-${i}`]);
     await redis.cli('ZADD', 'sluice:{fleet}:instances', ...silent.flat());
     const config = configWithRedis(redis.url);
-    await using gateway = await startGateway({ config });
+    await using gateway = await startAsChildProcess({ config });
     await using watched = await openPage(browser, gateway.adminUrl);
     const { page, errors } = watched;
 

@@ -7,7 +7,7 @@ import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { startAdmin } from '../../../support/instances/admin-server.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
-import { startGateway } from '../../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../../support/instances/gateway-process.ts';
 import { metric } from '../../../support/instances/metrics.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import type { RedisCluster } from '../../../support/servers/redis-cluster.ts';
@@ -197,7 +197,9 @@ describe('the metrics of shards', () => {
     await using cluster = await startRedisCluster();
     const [failed, ...others] = cluster.nodes.slice(0, 3);
     assert(failed);
-    await using gateway = await startGateway({ config: { ...configFor(cluster), workers: 2 } });
+    await using gateway = await startAsChildProcess({
+      config: { ...configFor(cluster), workers: 2 },
+    });
     const { url, adminUrl } = gateway;
 
     await Promise.all([sendToAllShards(url), sendToAllShards(url)]);

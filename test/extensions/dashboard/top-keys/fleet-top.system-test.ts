@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Snapshot } from '../../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
-import { startGateway } from '../../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../../support/instances/gateway-process.ts';
 import { fleetConfig, startFleet } from '../../../support/instances/redis-fleet.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
@@ -36,7 +36,7 @@ describe('the busiest keys of all instances', () => {
       gateways: 2,
     };
     await using fleet = await startFleet(options);
-    await using last = await startGateway({ config: fleetConfig(options) });
+    await using last = await startAsChildProcess({ config: fleetConfig(options) });
     const [first] = fleet.gateways;
     assert.ok(first !== undefined);
     const ask = async (): Promise<Response> =>

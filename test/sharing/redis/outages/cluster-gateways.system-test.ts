@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { Gateway } from '../../../support/instances/gateway-process.ts';
-import { startGateway } from '../../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../../support/instances/gateway-process.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { ENDLESS } from '../../../support/time/endless-window.ts';
@@ -36,7 +36,10 @@ describe('instances on a cluster', { concurrency: 2 }, () => {
         },
       },
     };
-    const gateways = await Promise.all([startGateway({ config }), startGateway({ config })]);
+    const gateways = await Promise.all([
+      startAsChildProcess({ config }),
+      startAsChildProcess({ config }),
+    ]);
     try {
       const status = async (gateway: Gateway | undefined, key: string): Promise<number> =>
         (await request({ port: gateway?.port ?? 0, headers: { 'x-key': key } })).status;
@@ -84,7 +87,10 @@ describe('instances on a cluster', { concurrency: 2 }, () => {
         'per-key': { ...shared, key: 'header:x-key', rate: `${LIMIT}/${ENDLESS}` },
       },
     };
-    const gateways = await Promise.all([startGateway({ config }), startGateway({ config })]);
+    const gateways = await Promise.all([
+      startAsChildProcess({ config }),
+      startAsChildProcess({ config }),
+    ]);
     const status = async (n: number, key: string): Promise<number> =>
       (await request({ port: gateways[n % 2]?.port ?? 0, headers: { 'x-key': key } })).status;
     /** The node that has the counter, and the units in it. */
