@@ -10,7 +10,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
-import { startAdmin } from '../support/instances/admin-server.ts';
+import { startAdminOnly } from '../support/instances/admin-server.ts';
 
 test('health probes succeed while one client opens too many connections', async () => {
   const warnings: unknown[] = [];
@@ -20,7 +20,7 @@ test('health probes succeed while one client opens too many connections', async 
     error() {},
     warn: (fields: object) => void warnings.push(fields),
   };
-  await using admin = await startAdmin({ logger });
+  await using admin = await startAdminOnly({ logger });
   const sockets: Socket[] = [];
   try {
     for (let batch = 0; batch < 5; batch++) {
@@ -52,7 +52,7 @@ function countResponses(text: string): number {
 }
 
 test('a connection with a flood of pipelined requests is closed', async (t) => {
-  await using admin = await startAdmin();
+  await using admin = await startAdminOnly();
   const client = await RawClient.open(t, admin.port);
   client.send(PROBE.repeat(1_000));
   assert.ok(countResponses(await client.closed()) < 100);
@@ -77,7 +77,7 @@ const FLOODS = {
 
 for (const [name, request] of Object.entries(FLOODS)) {
   test(`the rest of a flood of pipelined ${name} is not parsed`, async (t) => {
-    await using admin = await startAdmin();
+    await using admin = await startAdminOnly();
     const parsed = countParsedRequests(t);
     const client = await RawClient.open(t, admin.port);
     client.send(`${request.repeat(1_000)}?`);
@@ -87,7 +87,7 @@ for (const [name, request] of Object.entries(FLOODS)) {
 }
 
 test('the pipelined scrapes of a closed connection are not rendered', async (t) => {
-  await using admin = await startAdmin();
+  await using admin = await startAdminOnly();
   const render = t.mock.method(Metrics.prototype, 'render');
   const client = await RawClient.open(t, admin.port);
   client.send(SCRAPE.repeat(200));
@@ -96,7 +96,7 @@ test('the pipelined scrapes of a closed connection are not rendered', async (t) 
 });
 
 test('the connections of a client share its limit on pipelined requests', async (t) => {
-  await using admin = await startAdmin();
+  await using admin = await startAdminOnly();
   const scrapes = Promise.withResolvers<void>();
   t.mock.method(Metrics.prototype, 'render', async function* render() {
     yield Buffer.from('# started\n');
@@ -122,14 +122,14 @@ test('the connections of a client share its limit on pipelined requests', async 
 });
 
 test('an HTTP/1.1 request without a Host header gets a 400', async (t) => {
-  await using admin = await startAdmin();
+  await using admin = await startAdminOnly();
   const client = await RawClient.open(t, admin.port);
   client.send('GET /healthz HTTP/1.1\r\nConnection: close\r\n\r\n');
   assert.match(await client.closed(), /^HTTP\/1\.1 400 /);
 });
 
 test('a client may keep a short pipeline filled for any number of requests', async (t) => {
-  await using admin = await startAdmin();
+  await using admin = await startAdminOnly();
   const client = await RawClient.open(t, admin.port);
   const depth = 16;
   client.send(PROBE.repeat(depth));
@@ -141,7 +141,7 @@ test('a client may keep a short pipeline filled for any number of requests', asy
 });
 
 test('a rejected connection is released even if its client keeps it open', async (t) => {
-  await using admin = await startAdmin();
+  await using admin = await startAdminOnly();
   const accepted: Socket[] = [];
   const onAccepted = (message: unknown) => accepted.push((message as { socket: Socket }).socket);
   subscribe('net.server.socket', onAccepted);
@@ -168,7 +168,7 @@ test('localhost opens no second server, which would have no limits', async (t) =
     if (host === 'localhost' && options.all) Reflect.apply(done, undefined, [null, dualStack]);
     else lookup(host, options, done);
   });
-  await using admin = await startAdmin({ host: 'localhost' });
+  await using admin = await startAdminOnly({ host: 'localhost' });
 
   const socket = connect(admin.port, '::1');
   try {

@@ -7,7 +7,7 @@ import { validateConfig } from '../../src/config/load-config.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { openPage, startBrowser, textOf } from '../support/clients/browser.ts';
 import { request } from '../support/clients/http.ts';
-import { startAdmin } from '../support/instances/admin-server.ts';
+import { startAdminOnly } from '../support/instances/admin-server.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
@@ -135,7 +135,7 @@ describe('a key with several parts, or a shortened hash', () => {
     const hang = () => Promise.withResolvers<never>().promise;
     const fail = () => Promise.reject(new Error('the store is down'));
     for (const peek of [hang, fail]) {
-      await using admin = await startAdmin({ config: () => loaded.config, keys: { peek } });
+      await using admin = await startAdminOnly({ config: () => loaded.config, keys: { peek } });
       const reply = await callRecord(
         { adminPort: admin.port },
         'PUT',

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { OpenApi } from '../support/instances/admin-server.ts';
-import { startAdmin } from '../support/instances/admin-server.ts';
+import { startAdminOnly } from '../support/instances/admin-server.ts';
 
 describe('the OpenAPI document', () => {
   it('is OpenAPI 3.1 and has every route of the admin listener', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const document = (await running.call({ path: '/openapi.json' })).json() as OpenApi;
     assert.match(document.openapi, /^3\.1\./);
     const routes = Object.entries(document.paths).flatMap(([path, operations]) =>
@@ -56,7 +56,7 @@ describe('the OpenAPI document', () => {
   });
 
   it('has unique operations, and valid responses, path parameters and references', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const reply = await running.call({ path: '/openapi.json' });
     const document = reply.json() as OpenApi;
     const ids: string[] = [];

@@ -6,7 +6,7 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { Reply } from '../support/clients/http.ts';
 import type { AdminOptions } from '../support/instances/admin-server.ts';
-import { problemOf, startAdmin } from '../support/instances/admin-server.ts';
+import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
 
 interface Api extends AsyncDisposable {
   send(
@@ -18,7 +18,7 @@ interface Api extends AsyncDisposable {
 }
 
 async function start(options: AdminOptions = {}): Promise<Api> {
-  const running = await startAdmin(options);
+  const running = await startAdminOnly(options);
   return {
     send: (method, path, body, headers = {}) =>
       running.call({

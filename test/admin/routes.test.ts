@@ -7,14 +7,14 @@ import { SluiceError, StoreError } from '../../src/base/errors.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { createAdmin } from '../../src/runtime/admin.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
-import { LIMIT, problemOf, startAdmin } from '../support/instances/admin-server.ts';
+import { LIMIT, problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 
 describe('healthz and readyz', () => {
   it('report that the instance is alive, and ready or why not', async () => {
     let reasons: string[] = ['starting: no configuration yet'];
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       readiness: () => ({ ready: reasons.length === 0, reasons }),
     });
     assert.equal((await running.call({ path: '/healthz' })).status, 200);
@@ -30,7 +30,7 @@ describe('healthz and readyz', () => {
 describe('metrics', () => {
   it('are served in the text format of Prometheus', async () => {
     const metrics = new Metrics({ version: '1.2.3' });
-    await using running = await startAdmin({ metrics });
+    await using running = await startAdminOnly({ metrics });
     const text = await running.call({ path: '/metrics' });
     assert.equal(text.header('content-type'), 'text/plain; version=0.0.4; charset=utf-8');
     assert.match(text.text(), /^sluice_build_info\{version="1\.2\.3"\} 1$/m);
@@ -48,7 +48,7 @@ describe('limits', () => {
       rates: [],
       max: 5,
     };
-    await using running = await startAdmin({ limits: () => [LIMIT, concurrent] });
+    await using running = await startAdminOnly({ limits: () => [LIMIT, concurrent] });
     assert.deepEqual((await running.call({ path: '/v1/limits' })).json(), {
       limits: [shown, concurrent],
     });
@@ -66,7 +66,7 @@ describe('a key', () => {
 
   it('is shown and reset by its name, with any characters', async () => {
     const seen: string[] = [];
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       keys: {
         peek: async (_limit, key) => (seen.push(key) > 0 ? [counter] : undefined),
         reset: async (_limit, key) => seen.push(key) > 0,
@@ -100,7 +100,7 @@ describe('a key', () => {
   });
 
   it('of an unknown limit gets a 404 that suggests the nearest name', async () => {
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       keys: {
         peek: async () => undefined,
         reset: async () => undefined,
@@ -118,7 +118,7 @@ describe('a key', () => {
     const failing = async (): Promise<never> => {
       throw new StoreError('SLUICE_STORE_TIMEOUT', 'no answer within 50ms');
     };
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       keys: {
         peek: failing,
         reset: failing,
@@ -135,7 +135,7 @@ describe('a key', () => {
 describe('explain', () => {
   it('passes the request on and returns the result', async () => {
     const explained: Parameters<AdminDeps['explain']>[0][] = [];
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       explain: async (what) => {
         explained.push(what);
         return {
@@ -184,7 +184,7 @@ describe('explain', () => {
   });
 
   it('rejects invalid requests, in one line each', async () => {
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       explain: () => {
         throw new SluiceError('SLUICE_USAGE', 'the URL has no host');
       },
@@ -225,7 +225,7 @@ describe('reload', () => {
       result: 'success',
       changes: ['+ limit burst'],
     };
-    await using running = await startAdmin({ reload: async () => report });
+    await using running = await startAdminOnly({ reload: async () => report });
     const reload = () => running.call({ path: '/v1/reload', method: 'POST' });
     assert.deepEqual((await reload()).json(), { result: 'success', changes: ['+ limit burst'] });
     report = { result: 'unchanged' };
@@ -239,14 +239,14 @@ describe('reload', () => {
 
 describe('peers', () => {
   it('are empty without a peers block', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const reply = await running.call({ path: '/v1/peers' });
     assert.deepEqual(reply.json(), { visibleShare: 1, peers: [], leaders: [] });
   });
 
   it('have their state, its start, and the leaders', async () => {
     const incarnation = Date.UTC(2026, 10, 23, 18, 0, 0);
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       peers: () => ({
         self: { address: '10.1.2.3:7946', incarnation },
         discovery: 'file',
@@ -302,7 +302,7 @@ describe('peers', () => {
 
 describe('a route', () => {
   it('that does not exist is 404, an unsupported method 405 with the supported ones', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const nothing = await running.call({ path: '/v2' });
     assert.equal(nothing.status, 404);
     problemOf(nothing);
@@ -314,7 +314,7 @@ describe('a route', () => {
 
   it('that fails responds without a stack trace, and logs the error', async () => {
     const logged: object[] = [];
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       limits: () => {
         throw new TypeError('unexpected');
       },
@@ -328,7 +328,7 @@ describe('a route', () => {
   });
 
   it('responds with a problem to invalid HTTP and invalid URLs, too', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     for (const target of ['/%zz', '/v1/limits/%E0%A4%A/keys/a']) {
       const reply = await running.call({ path: target });
       assert.equal(reply.status, 400);
@@ -343,7 +343,7 @@ describe('a route', () => {
   });
 
   it('sends security headers for browsers', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     for (const path of ['/', '/v1/limits', '/nothing', '/metrics']) {
       const reply = await running.call({ path });
       assert.equal(reply.header('x-content-type-options'), 'nosniff');
@@ -362,8 +362,8 @@ describe('listening', () => {
   const deps = { ...({} as Parameters<typeof createAdmin>[0]), version: '1', clock, metrics };
 
   it('on an address in use fails in one line with a hint', async () => {
-    await using running = await startAdmin();
-    await using second = await startAdmin();
+    await using running = await startAdminOnly();
+    await using second = await startAdminOnly();
     await second.admin.close();
     const third = await createAdmin(deps);
     await assert.rejects(
@@ -403,7 +403,7 @@ describe('the busiest keys', () => {
   };
 
   it('are ten of each kind, or the requested number', async () => {
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       top: (limit) => (limit === 'per-client' ? top : undefined),
     });
     const usual = (await running.call({ path: '/v1/top?limit=per-client' })).json();
@@ -430,7 +430,7 @@ describe('the busiest keys', () => {
       missing: ['b2'],
     };
     let down = false;
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       top: () => top,
       fleetTop: {
         collect: async () => {
@@ -460,7 +460,7 @@ describe('the busiest keys', () => {
   });
 
   it('of other instances need a shared Redis or peers', async () => {
-    await using running = await startAdmin({ top: () => top });
+    await using running = await startAdminOnly({ top: () => top });
     const reply = await running.call({ path: '/v1/top?limit=per-client&fleet=true' });
     assert.equal(reply.status, 409);
     assert.match(problemOf(reply).hint ?? '', /configure redis/);
@@ -469,12 +469,12 @@ describe('the busiest keys', () => {
   });
 
   it('are not served under the name that instances use for all limits', async () => {
-    await using running = await startAdmin({ top: () => top });
+    await using running = await startAdminOnly({ top: () => top });
     assert.equal((await running.call({ path: '/v1/top?limit=*' })).status, 404);
   });
 
   it('are rejected in one line if a parameter is invalid', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     for (const query of [
       '',
       '?limit=per-client&count=0',

@@ -7,7 +7,7 @@ import { systemClock } from '../../src/base/clock.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
-import { startAdmin } from '../support/instances/admin-server.ts';
+import { startAdminOnly } from '../support/instances/admin-server.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -252,7 +252,7 @@ describe('the search for a client', () => {
         value: customerOf(i),
       })),
     );
-    await using running = await startAdmin({ records });
+    await using running = await startAdminOnly({ records });
 
     const readsPerIteration: number[] = [];
     const count = (): void => {

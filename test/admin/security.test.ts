@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { problemOf, startAdmin } from '../support/instances/admin-server.ts';
-import { route, startProxy } from '../support/instances/proxy.ts';
+import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
+import { route, startProxyOnly } from '../support/instances/proxy.ts';
 
 const TOKEN = 'correct-horse-battery';
 const FORWARDED = {
@@ -15,7 +15,7 @@ const FORWARDED = {
 
 describe('with a token', () => {
   it('healthz, readyz and metrics do not require it', async () => {
-    await using running = await startAdmin({ token: TOKEN });
+    await using running = await startAdminOnly({ token: TOKEN });
     for (const path of ['/healthz', '/readyz', '/metrics']) {
       assert.equal(
         (await running.call({ path, headers: { host: 'any.example' } })).status,
@@ -26,7 +26,7 @@ describe('with a token', () => {
   });
 
   it('all other paths require it, including unknown ones', async () => {
-    await using running = await startAdmin({ token: TOKEN });
+    await using running = await startAdminOnly({ token: TOKEN });
     const routes = [
       ['GET', '/'],
       ['GET', '/openapi.json'],
@@ -67,7 +67,7 @@ describe('with a token', () => {
   });
 
   it('each link of the dashboard works with the password that opened it', async () => {
-    await using running = await startAdmin({ token: TOKEN });
+    await using running = await startAdminOnly({ token: TOKEN });
     const headers = { authorization: `Basic ${btoa(`me:${TOKEN}`)}` };
     const page = (await running.call({ path: '/', headers })).text();
     const paths = Array.from(page.matchAll(/<a href="([^"#]+)/g), ([, link]) => `/${link}`);
@@ -79,7 +79,7 @@ describe('with a token', () => {
   });
 
   it('the dashboard in a browser may send it as a password, but no other site may', async () => {
-    await using running = await startAdmin({ token: TOKEN });
+    await using running = await startAdminOnly({ token: TOKEN });
     const headers = { authorization: `Basic ${btoa(`me:${TOKEN}`)}` };
     for (const path of ['/', '/page/main.js', '/v1/limits/per-client/keys/a']) {
       assert.equal((await running.call({ path, headers })).status, 200, path);
@@ -105,7 +105,7 @@ describe('with a token', () => {
 
 describe('with named tokens only', () => {
   it('no route is open', async () => {
-    await using running = await startAdmin({ tokens: { billing: TOKEN } });
+    await using running = await startAdminOnly({ tokens: { billing: TOKEN } });
     const headers = { ...FORWARDED, host: 'localhost' };
     assert.equal((await running.call({ path: '/v1/limits', headers })).status, 401);
   });
@@ -113,9 +113,9 @@ describe('with named tokens only', () => {
 
 it('a proxy that asks for forward auth is denied, so that it cannot fail open', async () => {
   const check = { path: '/v1/check', headers: { ...FORWARDED, 'x-sluice-token': TOKEN } };
-  await using open = await startAdmin();
+  await using open = await startAdminOnly();
   assert.equal((await open.call(check)).status, 403);
-  await using guarded = await startAdmin({ token: TOKEN });
+  await using guarded = await startAdminOnly({ token: TOKEN });
   assert.equal((await guarded.call(check)).status, 401);
 });
 
@@ -131,7 +131,7 @@ describe('without a token', () => {
   ];
 
   it('routes that would need one reject forwarded requests', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     for (const name of PROXY_HEADERS) {
       const headers = { host: 'localhost', [name]: '' };
       for (const path of ['/', '/v1/limits', '/v1/exempt', '/openapi.json']) {
@@ -143,9 +143,9 @@ describe('without a token', () => {
   });
 
   it('a request through Sluice is rejected, even without X-Forwarded headers', async (t) => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const names = ['for', 'host', 'port', 'proto'].map((name) => `x-forwarded-${name}`);
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [`http://127.0.0.1:${running.port}`],
       routes: [route({ requestHeaders: { names, set: [], host: undefined } })],
     });
@@ -157,7 +157,7 @@ describe('without a token', () => {
   });
 
   it('probes and metrics accept forwarded requests', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     for (const path of ['/healthz', '/readyz', '/metrics']) {
       assert.equal(
         (await running.call({ path, headers: { ...FORWARDED, via: '1.1 a' } })).status,
@@ -168,7 +168,7 @@ describe('without a token', () => {
   });
 
   it('probes and metrics accept any Host, so that Prometheus can scrape by name', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const headers = { host: 'host.docker.internal:9088' };
     for (const path of ['/healthz', '/readyz', '/metrics']) {
       assert.equal((await running.call({ path, headers })).status, 200, path);
@@ -179,7 +179,7 @@ describe('without a token', () => {
   });
 
   it('Host must be an IP address or localhost, which prevents DNS rebinding', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const status = async (host: string, path = '/v1/limits') => {
       return (await running.call({ path, headers: { host } })).status;
     };
@@ -207,7 +207,7 @@ describe('without a token', () => {
 
 describe('changes', () => {
   it('from pages of other sites are rejected, even if the browser has a token', async () => {
-    await using running = await startAdmin({ token: TOKEN });
+    await using running = await startAdminOnly({ token: TOKEN });
     const status = async (method: string, path: string, headers: Record<string, string>) =>
       (
         await running.call({
@@ -238,7 +238,7 @@ describe('changes', () => {
   });
 
   it('need a preflight, which fails: no other origin or media type is allowed', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const preflight = await running.call({
       method: 'OPTIONS',
       path: '/v1/reload',

@@ -9,7 +9,7 @@ import { hashLong } from '../../src/request/keys/key-hash.ts';
 import { escapeValue } from '../../src/request/keys/key-text.ts';
 import { request } from '../support/clients/http.ts';
 import type { Running } from '../support/instances/admin-server.ts';
-import { problemOf, startAdmin } from '../support/instances/admin-server.ts';
+import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
 import { limit } from '../support/instances/limiter.ts';
 
 const MONTHLY: LimitConfig = limit({
@@ -30,7 +30,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     const limits = new Map(
       [MONTHLY, limit({ name: 'per-minute' })].map((each) => [each.name, each]),
     );
-    return await startAdmin({
+    return await startAdminOnly({
       clock: new VirtualClock(Date.parse('2027-03-29T12:00:00Z')),
       config: () => ({ limits }) as never,
       usage: { read: async (name) => [usageOf(name)], completeness },
@@ -74,7 +74,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
       rates: [{ count: 10, windowMs: 86_400_000, calendar: 'd' }],
       calendar: { timeZone: 'UTC', firstDay: 1 },
     });
-    await using admin = await startAdmin({
+    await using admin = await startAdminOnly({
       config: () => ({ limits: new Map([[daily.name, daily]]) }) as never,
       usage: { read: async () => keys.map(usageOf), completeness },
     });
@@ -105,7 +105,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
       estimatedUnits: 5,
       estimatedRequests: 2,
     }));
-    await using admin = await startAdmin({
+    await using admin = await startAdminOnly({
       config: () => ({ limits: new Map([[MONTHLY.name, MONTHLY]]) }) as never,
       usage: { read: async () => rows, completeness },
     });
@@ -147,7 +147,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
       [[[user, team]], { 'customer:team=M%C3%BCller': 'Müller', '43': '' }],
       [[[user], [team]], { '42,a%2Cb': 'Ada', '43,a%2Cb': 'a,b' }],
     ] as const) {
-      await using admin = await startAdmin({
+      await using admin = await startAdminOnly({
         records,
         config: () => ({ limits: new Map([[MONTHLY.name, { ...MONTHLY, key }]]) }) as never,
         usage: { read: async () => Object.keys(labelsByKey).map(usageOf), completeness },

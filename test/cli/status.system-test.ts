@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
-import { startAdmin } from '../support/instances/admin-server.ts';
+import { startAdminOnly } from '../support/instances/admin-server.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -236,7 +236,7 @@ describe('sluice status', () => {
   });
 
   it('lists failures before warnings, with next steps and no control characters', async () => {
-    await using admin = await startAdmin();
+    await using admin = await startAdminOnly();
     const snapshot = JSON.parse((await admin.call({ path: '/v1/snapshot' })).text());
     snapshot.unsavedFiles = [{ file: 'records.json', reason: 'disk full' }];
     snapshot.crowd.surge = { since: snapshot.at, usualAddresses: 5 };
@@ -255,7 +255,7 @@ describe('sluice status', () => {
 
   it('says why an instance is not ready', async () => {
     const readiness = () => ({ ready: false, reasons: ['draining'] });
-    await using admin = await startAdmin({ token: TOKEN, readiness });
+    await using admin = await startAdminOnly({ token: TOKEN, readiness });
 
     const { code, stdout } = await status(admin.port);
     assert.equal(code, 1);
@@ -273,7 +273,7 @@ describe('sluice status', () => {
     await assertError(await freePort(), /cannot be reached/);
     await using hanging = await startUpstream(() => {});
     await assertError(hanging.port, /no response within 3000 ms/);
-    await using locked = await startAdmin({ token: 'a-different-admin-token' });
+    await using locked = await startAdminOnly({ token: 'a-different-admin-token' });
     await assertError(locked.port, /refused the token in SLUICE_ADMIN_TOKEN/);
 
     for (const body of [null, { version: '1', ready: true }]) {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { parse } from 'yaml';
 import { readRecipe } from '../support/docs/markdown.ts';
-import { startAdmin } from '../support/instances/admin-server.ts';
+import { startAdminOnly } from '../support/instances/admin-server.ts';
 
 const REMEDIES = [
   {
@@ -24,7 +24,7 @@ const REMEDIES = [
 
 for (const { id, guide, title, anchor, kind } of REMEDIES) {
   it(`the dashboard has the immediate remedy of ${guide}, and names that guide`, async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const reply = await running.call({ path: '/page/recipes.html' });
     assert.equal(reply.header('content-type'), 'text/html; charset=utf-8');
     assert.match(reply.header('content-security-policy') ?? '', /default-src 'none'/);

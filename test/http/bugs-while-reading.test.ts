@@ -6,7 +6,7 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { OpenConnection } from '../../src/overload/connection-limits.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { get, RawHttp2Client } from '../support/clients/raw-http2.ts';
-import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { echo } from '../support/stand-ins/upstream.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -34,7 +34,7 @@ for (const [version, sendRequest] of Object.entries(CLIENTS)) {
     const logged: Record<string, unknown>[] = [];
     const logger = { ...silentLogger, error: (fields: object) => void logged.push({ ...fields }) };
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin], logger });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], logger });
     // Both versions call this method when they have read the header of a request.
     t.mock.method(OpenConnection.prototype, 'begin', brokenStep, { times: 1 });
 

@@ -6,7 +6,7 @@ import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
-import { startProxy, startRawUpstream, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream, startUpstream } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';
@@ -24,7 +24,7 @@ describe('during a request', { concurrency: true }, () => {
       permits++;
       return { ...UNLIMITED, charges: { settle: () => void permits-- } };
     });
-    const { port, event, gateway } = await startProxy(t, {
+    const { port, event, gateway } = await startProxyOnly(t, {
       servers: [upstream.origin],
       limits,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -44,7 +44,7 @@ describe('during a request', { concurrency: true }, () => {
 
   test('up to 64 KiB of pipelined requests get responses', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, events } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET.repeat(1_000));
     await eventually('all responses', () => events.length === 1_000);
@@ -53,7 +53,7 @@ describe('during a request', { concurrency: true }, () => {
 
   test('a disconnect is detected while the request body is incomplete', async (t) => {
     const limits = limitSet(() => new Promise<RequestDecision>(() => {}));
-    const { port, event, gateway } = await startProxy(t, { limits });
+    const { port, event, gateway } = await startProxyOnly(t, { limits });
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhalf');
     await eventually('the request', () => gateway.inFlight === 1);
@@ -63,7 +63,7 @@ describe('during a request', { concurrency: true }, () => {
 
   test('a disconnect is detected before the upstream has accepted an upgrade', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
-    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send('GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
     await eventually('the request upstream', () => upstream.sockets.size === 1);
@@ -83,7 +83,7 @@ describe('an upload behind a complete response that is still being flushed', () 
 
   test('is not refused as pipelining', async (t) => {
     const upstream = await startUpstream(t, async (req, res) => res.end(await text(req)));
-    const { port, event } = await startProxy(t, { servers: [upstream.origin], limits });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin], limits });
     const raw = await RawClient.open(t, port);
     raw.socket.once('data', () => raw.send(UPLOAD));
     raw.send(GET);
@@ -95,7 +95,7 @@ describe('an upload behind a complete response that is still being flushed', () 
 
   test('does not keep the connection of a client that never reads', async (t) => {
     const server = { streamIdleTimeoutMs: 150 };
-    const { port, event, gateway } = await startProxy(t, { limits, server });
+    const { port, event, gateway } = await startProxyOnly(t, { limits, server });
     const raw = await RawClient.open(t, port);
     raw.socket.pause();
     raw.send(GET + UPLOAD);
@@ -109,7 +109,7 @@ describe('a request body', () => {
   test('that arrives slower than the minimum rate gets a 408', async (t) => {
     const clock = new VirtualClock();
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { minBodyRate: 100, requestTimeoutMs: 0, streamIdleTimeoutMs: 0 },
       upstream: { timeoutMs: 0 },

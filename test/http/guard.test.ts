@@ -12,19 +12,19 @@ import { systemClock } from '../../src/base/clock.ts';
 import { ErrorLog, silentLogger } from '../../src/base/logger.ts';
 import { runGuarded } from '../../src/http/guard.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
-import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import type { ProxyOptions } from '../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: example.com\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: example.com\r\nContent-Length: 0\r\n\r\n';
 
 /** Starts a gateway, and collects the bugs that it logs and counts. */
-async function startObserved(t: TestContext, options: GatewayOptions) {
+async function startObserved(t: TestContext, options: ProxyOptions) {
   const bugs = { logged: [] as string[], counted: 0 };
   const error = (fields: object) => bugs.logged.push(JSON.stringify(fields));
   const errors = new ErrorLog(systemClock, { ...silentLogger, error }, () => bugs.counted++);
-  const running = await startProxy(t, { ...options, errors });
+  const running = await startProxyOnly(t, { ...options, errors });
   return { ...running, bugs };
 }
 

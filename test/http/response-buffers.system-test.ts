@@ -15,7 +15,7 @@ import { ClientRequest, RequestHead } from '../../src/http/http-message.ts';
 import { Http1Response } from '../../src/http/http1/http1-response.ts';
 import { SHARED_READ_BUFFER } from '../../src/http/read-buffer.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const MIB = 1_048_576;
@@ -91,7 +91,7 @@ function readSlowly(
  * Clients start to read when the socket buffers are full, so that the gateway has to buffer data.
  */
 async function readByMany(t: TestContext, origin: string): Promise<void> {
-  const { port } = await startProxy(t, { servers: [origin] });
+  const { port } = await startProxyOnly(t, { servers: [origin] });
   const { promise: started, resolve: start } = Promise.withResolvers<void>();
   const read = async (client: number): Promise<void> => {
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });

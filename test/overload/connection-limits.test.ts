@@ -4,7 +4,7 @@ import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
 import type { RunningProxy } from '../support/instances/proxy.ts';
-import { startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -25,7 +25,7 @@ async function setup(
     );
   });
   const closed: ConnectionCloseReason[] = [];
-  const running = await startProxy(t, {
+  const running = await startProxyOnly(t, {
     // After a pause of the process, new connections would count as idle, and close without a 503.
     clock: manualMonotonicClock().clock,
     servers: [upstream.origin],
@@ -98,7 +98,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       });
     });
     const closed: ConnectionCloseReason[] = [];
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       // The connections and their read buffers, about 85 KB each, fit without the responses.
       connectionBytes: 2 * LIMIT,
@@ -118,7 +118,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       socket.once('data', () => socket.write(`HTTP/1.1 200 OK\r\n\r\n${'x'.repeat(100_000)}`));
     });
     const closed: ConnectionCloseReason[] = [];
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       connectionBytes: LIMIT,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -137,7 +137,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
       socket.on('data', () => socket.write(response));
     });
     const closed: ConnectionCloseReason[] = [];
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       connectionBytes: 150_000,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },

@@ -9,7 +9,7 @@ import type { Gateway } from '../../src/proxy/gateway.ts';
 import type { Service } from '../../src/proxy/service.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
-import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { echo } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -17,7 +17,7 @@ import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts'
 it('evicts an IPv6 network with many small connections, and not a larger upload', async (t) => {
   const closed: string[] = [];
   const upstream = await startUpstream(t, echo);
-  const { port } = await startProxy(t, {
+  const { port } = await startProxyOnly(t, {
     servers: [upstream.origin],
     telemetry: { connectionClosed: (reason: string) => void closed.push(reason) },
     connectionBytes: 400_000,
@@ -59,7 +59,7 @@ async function startSmallGateway(t: TestContext, proxyProtocol: boolean, capacit
   const { clock, skip } = manualMonotonicClock();
   let evictions = 0;
   let ticks = 0;
-  const { port, gateway } = await startProxy(t, {
+  const { port, gateway } = await startProxyOnly(t, {
     servers: [upstream.origin],
     telemetry: {
       connectionClosed(reason) {

@@ -17,8 +17,8 @@ import { HandshakeQueue, MAX_UNFINISHED } from '../../src/overload/handshake-que
 import { RawClient } from '../support/clients/raw-http.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { startProxy } from '../support/instances/proxy.ts';
+import type { ProxyOptions } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -125,13 +125,13 @@ describe('a burst of TLS handshakes', () => {
   after(() => files.remove());
 
   /** Starts a gateway, and observes which addresses join its queue. */
-  async function start(t: TestContext, options: GatewayOptions = {}) {
+  async function start(t: TestContext, options: ProxyOptions = {}) {
     const add = t.mock.method(HandshakeQueue.prototype, 'add');
     const cert = readFileSync(files.cert, 'utf8');
     const key = readFileSync(files.key, 'utf8');
     const certificates = [{ cert, key, hosts: [], validity: validityOf(cert) }];
     const tls = { ...defaultsOf(listenerTlsSettings.settings), certificates };
-    const running = await startProxy(t, { tls, ...options });
+    const running = await startProxyOnly(t, { tls, ...options });
     return { ...running, queued: () => add.mock.calls.map((call) => call.arguments[0]) };
   }
 

@@ -12,7 +12,7 @@ import type { Service } from '../../src/proxy/service.ts';
 import { HttpConnection, request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../support/clients/raw-http2.ts';
-import { startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { systemClockWith } from '../support/time/system-clock-with.ts';
 
@@ -216,7 +216,7 @@ async function startShedding(t: TestContext, connectionBytes = 1024 ** 3) {
   const shed = { refused: 0, evicted: 0 };
   // The steps of shedding follow the clock of the gateway, which only the test moves.
   const clock = systemClockWith({ monotonic: () => memory.now });
-  const running = await startProxy(t, {
+  const running = await startProxyOnly(t, {
     servers: [upstream.origin],
     trustedProxies: ['127.0.0.1'],
     server: { headersTimeoutMs: 0, keepAliveTimeoutMs: 0 },

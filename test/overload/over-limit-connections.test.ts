@@ -7,7 +7,7 @@ import type { ServerConfig } from '../../src/config/config.ts';
 import { MAX_OVER_LIMIT } from '../../src/overload/connection-limits.ts';
 import { parseResponse, RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { FRAMES, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
-import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -24,7 +24,7 @@ async function startAtLimit(t: TestContext, server: Partial<ServerConfig>) {
     if (request.url === '/hang') held.push(response);
     else response.end();
   });
-  const running = await startProxy(t, { servers: [upstream.origin], server });
+  const running = await startProxyOnly(t, { servers: [upstream.origin], server });
   for (let i = 0; i < LIMIT; i++) (await RawClient.open(t, running.port)).send(HANG);
   await eventually('the requests', () => held.length === LIMIT);
   return { ...running, held };

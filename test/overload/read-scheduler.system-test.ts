@@ -24,8 +24,8 @@ import {
   RawHttp2Client,
   uint32,
 } from '../support/clients/raw-http2.ts';
-import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import type { ProxyOptions } from '../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -59,7 +59,7 @@ function http1(path: string): string {
   return `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
 }
 
-interface Options extends GatewayOptions {
+interface Options extends ProxyOptions {
   readonly limitChanges?: Partial<LimitSet>;
 }
 
@@ -96,7 +96,7 @@ async function start(t: TestContext, { limitChanges, ...options }: Options = {})
     if (method === 'PUT') return UNLIMITED;
     return method === 'POST' ? new Promise(() => {}) : DENIED;
   });
-  const running = await startProxy(t, {
+  const running = await startProxyOnly(t, {
     clock,
     limits: { ...limits, ...limitChanges },
     ...options,

@@ -22,8 +22,8 @@ import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, GET, headers, PREFACE } from '../support/clients/raw-http2.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { tlsWith } from '../support/inputs/listener-tls.ts';
-import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { startProxy } from '../support/instances/proxy.ts';
+import type { ProxyOptions } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -61,7 +61,7 @@ function sendEndlessly(stream: Writable): void {
 }
 
 /** Starts a gateway with endless transfers. `received` has the bytes that each has delivered. */
-async function startTransfers(t: TestContext, kind: Kind, count: number, options: GatewayOptions) {
+async function startTransfers(t: TestContext, kind: Kind, count: number, options: ProxyOptions) {
   const received: number[] = [];
   const receive = (stream: Readable): void => {
     const index = received.push(0) - 1;
@@ -85,7 +85,7 @@ async function startTransfers(t: TestContext, kind: Kind, count: number, options
   t.after(() => upstream.close());
   const upstreamPort = (upstream.address() as AddressInfo).port;
 
-  const gateway = await startProxy(t, {
+  const gateway = await startProxyOnly(t, {
     ...options,
     servers: [`http://127.0.0.1:${upstreamPort}`],
     upstream: { ...options.upstream, http2: kind.hasHttp2Upstream === true, maxConnections: 1_000 },
@@ -266,7 +266,7 @@ describe('headers that arrive byte by byte are queued like transfers, and are se
   for (const [protocol, { start, header }] of Object.entries(protocols)) {
     test(`over ${protocol}`, async (t) => {
       const sockets = watchSockets(t);
-      const { gateway, port, events } = await startProxy(t, { limits: limitSet(() => DENIED) });
+      const { gateway, port, events } = await startProxyOnly(t, { limits: limitSet(() => DENIED) });
       const clients: RawClient[] = [];
       while (clients.length < COUNT) clients.push(await RawClient.open(t, port));
       for (const client of clients) client.socket.setNoDelay().write(start, 'latin1');
@@ -291,7 +291,7 @@ describe('headers that arrive byte by byte are queued like transfers, and are se
     test(`over ${protocol}, even if the wait is longer than headersTimeout`, async (t) => {
       const { clock, stall } = stallingClock();
       const others = occupyBudget(t);
-      const { port, event } = await startProxy(t, {
+      const { port, event } = await startProxyOnly(t, {
         clock,
         limits: limitSet(() => DENIED),
         server: { headersTimeoutMs: TIMEOUT_MS },

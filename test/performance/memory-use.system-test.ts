@@ -43,7 +43,7 @@ import {
 } from '../support/clients/raw-http2.ts';
 import { startInstance } from '../support/conformance/transport.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { respondWith, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import { respondWith, startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
 import { network } from '../support/peers/networks.ts';
 import { limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -140,7 +140,7 @@ test('an HPACK encoder keeps little of the headers that it has sent', () => {
 });
 
 test('small parts of bodies do not each keep a pooled buffer of Node.js', async (t) => {
-  const { port } = await startProxy(t, { servers: ['http://127.0.0.1:9'] });
+  const { port } = await startProxyOnly(t, { servers: ['http://127.0.0.1:9'] });
   const client = await RawHttp2Client.connect(t, port);
   client.send(headers(1, [...POST, 'content-length', '1000'], 0));
   const before = usedMemory().arrayBuffers;
@@ -297,7 +297,7 @@ test('uploads in small chunks occupy little more memory than their content', asy
   const key = readFileSync(files.key, 'utf8');
   const certificates = [{ cert, key, hosts: [], validity: validityOf(cert) }];
   const tls = { ...defaultsOf(listenerTlsSettings.settings), certificates };
-  const { port } = await startProxy(t, { servers: [upstream.origin], tls });
+  const { port } = await startProxyOnly(t, { servers: [upstream.origin], tls });
   const ca = readFileSync(files.ca);
   const clients = Array.from({ length: 30 }, () => connect({ host: '127.0.0.1', port, ca }));
   for (const each of clients) {
@@ -330,7 +330,7 @@ test('the body of an HTTP/2 request in single bytes occupies little memory', asy
       ['content-length', '65536'],
     ],
   ] as const) {
-    const { port, gateway } = await startProxy(t, options);
+    const { port, gateway } = await startProxyOnly(t, options);
     const client = await RawHttp2Client.connect(t, port);
     client.send(headers(1, [...POST, ...length], 0));
     await eventually('the request', () => gateway.inFlight === 1);
@@ -352,7 +352,10 @@ test('an HTTP/2 upstream cannot occupy much memory with a body in single bytes',
     const response = frame(FRAMES.settings, 0, 0) + headers(1, [':status', '200'], 0);
     socket.once('data', () => socket.write(response, 'latin1'));
   });
-  const { port } = await startProxy(t, { servers: [upstream.origin], upstream: { http2: true } });
+  const { port } = await startProxyOnly(t, {
+    servers: [upstream.origin],
+    upstream: { http2: true },
+  });
   const client = await RawHttp2Client.connect(t, port, '\0\x04\0\0\0\0');
   client.send(get(1));
   await client.status(1);
@@ -387,7 +390,7 @@ for (const [name, input] of Object.entries(INCOMPLETE_INPUTS)) {
       t,
       respondWith((head) => (head.includes('/incomplete') ? status : `${status}\r\n`)),
     );
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { proxyProtocol: true },
       trustedProxies: ['127.0.0.1'],

@@ -14,8 +14,8 @@ import { MAX_READ_BYTES } from '../../src/proxy/awaited-body.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { startInProcess } from '../support/instances/app.ts';
-import type { GatewayOptions } from '../support/instances/proxy.ts';
-import { startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import type { ProxyOptions } from '../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
 import { limitSet, noLimits } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -62,7 +62,7 @@ interface Ending {
   /** Further settings of the limit. With them, an earlier request has used up the limit. */
   readonly exhaustedLimit?: object;
   /** Options of a gateway that no configuration can describe. */
-  readonly gateway?: GatewayOptions;
+  readonly gateway?: ProxyOptions;
   readonly onlyWith?: Reason;
 }
 
@@ -177,7 +177,7 @@ async function startSluice(
     const body = { paths: ['user'], keyAndConditionPaths: [], isRequired: true };
     const limits = { ...(gateway.limits ?? noLimits), ...(readsKey ? { body } : {}) };
     const options = { ...gateway, servers: [origin], upstream, limits, clock };
-    return { port: (await startProxy(t, options)).port, skip };
+    return { port: (await startProxyOnly(t, options)).port, skip };
   }
 
   const key = readsKey ? { key: 'body:user', whenMissing: 'deny' } : { key: 'ip' };

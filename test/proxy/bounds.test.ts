@@ -6,7 +6,7 @@ import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
-import { startProxy, startRawUpstream, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream, startUpstream } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
 import { echo } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -17,7 +17,7 @@ const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 describe('limits of requests and connections', { concurrency: true }, () => {
   test('rejects header fields that are too large or too many with 431', async (t) => {
-    const { port, events } = await startProxy(t, {
+    const { port, events } = await startProxyOnly(t, {
       server: { maxHeaderBytes: 4_096, maxHeaderCount: 20 },
     });
     const large = await rawRequest(
@@ -37,7 +37,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('rejects a declared body over the limit with 413, before the limiter runs', async (t) => {
-    const { port } = await startProxy(t, { server: { maxBodyBytes: 1_000 } });
+    const { port } = await startProxyOnly(t, { server: { maxBodyBytes: 1_000 } });
     const response = await rawRequest(
       t,
       port,
@@ -62,7 +62,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
       });
       req.on('error', () => {});
     });
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { maxBodyBytes: 1_000 },
     });
@@ -80,7 +80,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('responds with 408 if the header does not arrive in time', async (t) => {
     const { clock, skip } = manualMonotonicClock();
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       clock,
       routes: [],
       server: { headersTimeoutMs: 100 },
@@ -95,7 +95,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('closes a connection without a request, and sends no response', async (t) => {
-    const { port, events } = await startProxy(t, { server: { headersTimeoutMs: 100 } });
+    const { port, events } = await startProxyOnly(t, { server: { headersTimeoutMs: 100 } });
     const raw = await RawClient.open(t, port);
     assert.equal(await raw.closed(), '');
     assert.equal(events.length, 0);
@@ -104,7 +104,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('responds with 408 if the body does not arrive in time', async (t) => {
     const upstream = await startUpstream(t, echo);
     const { clock, skip } = manualMonotonicClock();
-    const { port, event, gateway } = await startProxy(t, {
+    const { port, event, gateway } = await startProxyOnly(t, {
       clock,
       servers: [upstream.origin],
       server: { headersTimeoutMs: 100, requestTimeoutMs: 200 },
@@ -120,7 +120,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('closes an idle connection after the keep-alive timeout', async (t) => {
     const upstream = await startUpstream(t, echo);
     const clock = new VirtualClockForSockets();
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       clock,
       servers: [upstream.origin],
       server: { keepAliveTimeoutMs: 20_000 },
@@ -144,7 +144,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx')),
     );
     const { clock, skip } = manualMonotonicClock();
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       clock,
       servers: [upstream.origin],
       server: { streamIdleTimeoutMs: 100 },
@@ -159,7 +159,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('disconnects a client that stops reading', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end(Buffer.alloc(40_000_000)));
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { streamIdleTimeoutMs: 150 },
     });
@@ -172,7 +172,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('closes the longest-idle connection if there are too many', async (t) => {
     const upstream = await startUpstream(t, echo);
     const closed: ConnectionCloseReason[] = [];
-    const { port, gateway } = await startProxy(t, {
+    const { port, gateway } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { maxConnections: 3 },
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -197,7 +197,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   }, async (t) => {
     const upstream = await startUpstream(t, echo);
     const closed: ConnectionCloseReason[] = [];
-    const { port, gateway } = await startProxy(t, {
+    const { port, gateway } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { maxConnections: 8, maxConnectionsPerClient: 2 },
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -215,7 +215,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('allows a trusted proxy any number of connections', async (t) => {
-    const { port, gateway } = await startProxy(t, {
+    const { port, gateway } = await startProxyOnly(t, {
       server: { maxConnectionsPerClient: 2 },
       trustedProxies: ['127.0.0.1'],
     });
@@ -226,7 +226,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('responds with 503 to a new connection if none is idle', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_req, res) => void waiting.push(res));
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { maxConnections: 2 },
     });
@@ -248,7 +248,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
         received += chunk.length;
       });
     });
-    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n');
     await eventually('the first piece', () => received === 5);

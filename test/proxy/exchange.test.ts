@@ -9,7 +9,7 @@ import { parseResponse, RawClient, rawRequest, values } from '../support/clients
 import {
   respondWith,
   route,
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../support/instances/proxy.ts';
@@ -26,7 +26,7 @@ describe('decisions', { concurrency: true }, () => {
       requests++;
       res.end();
     });
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       limits: limitSet(() => DENIED),
     });
@@ -52,7 +52,7 @@ describe('decisions', { concurrency: true }, () => {
       ),
     );
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
-    const { port } = await startProxy(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
     const { fields } = await rawRequest(t, port, GET);
     assert.deepEqual(values(fields, 'ratelimit'), ['ours']);
     assert.deepEqual(values(fields, 'x'), ['1']);
@@ -60,7 +60,7 @@ describe('decisions', { concurrency: true }, () => {
 
   test('upstream errors also have the fields of the limiter', async (t) => {
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
-    const { port } = await startProxy(t, { limits });
+    const { port } = await startProxyOnly(t, { limits });
     const response = await rawRequest(t, port, GET);
     assert.equal(response.status, 502);
     assert.deepEqual(values(response.fields, 'ratelimit'), ['ours']);
@@ -73,7 +73,7 @@ describe('decisions', { concurrency: true }, () => {
       seen = facts;
       return UNLIMITED;
     });
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       limits,
       trustedProxies: ['127.0.0.1'],
@@ -112,7 +112,7 @@ describe('decisions', { concurrency: true }, () => {
         },
       };
     });
-    const { port, gateway } = await startProxy(t, {
+    const { port, gateway } = await startProxyOnly(t, {
       servers: [upstream.origin],
       limits,
       upstream: { retries: 0 },
@@ -151,7 +151,7 @@ describe('decisions', { concurrency: true }, () => {
           decide = resolve;
         }),
     );
-    const { port, event } = await startProxy(t, { servers: [upstream.origin], limits });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin], limits });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('a check', () => decide !== undefined);
@@ -170,7 +170,7 @@ describe('decisions', { concurrency: true }, () => {
     const decision = Promise.withResolvers<RequestDecision>();
     const decide = t.mock.fn(() => decision.promise);
     const limits = { ...limitSet(decide), mayWait: true };
-    const { port, event } = await startProxy(t, { limits });
+    const { port, event } = await startProxyOnly(t, { limits });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('a check', () => decide.mock.callCount() === 1);
@@ -188,7 +188,7 @@ describe('decisions', { concurrency: true }, () => {
     for (const charges of [{ settle: bug }, { settle() {} }, { settle() {}, pendingBilling }]) {
       const upstream = await startUpstream(t, echo);
       const error = t.mock.fn();
-      const { port, gateway } = await startProxy(t, {
+      const { port, gateway } = await startProxyOnly(t, {
         servers: [upstream.origin],
         limits: limitSet(async () => ({ ...UNLIMITED, charges })),
         telemetry: { requestFinished: bug },
@@ -204,7 +204,7 @@ describe('decisions', { concurrency: true }, () => {
   test('a denial by a limit in shadow mode is reported, and the request forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
     const limits = limitSet(async () => ({ ...UNLIMITED, shadowDenied: ['test'] }));
-    const { port, event } = await startProxy(t, { servers: [upstream.origin], limits });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin], limits });
     assert.equal((await rawRequest(t, port, GET)).status, 200);
     const { outcome, violated } = await event(0);
     assert.deepEqual({ outcome, violated }, { outcome: 'shadow_denied', violated: ['test'] });
@@ -213,7 +213,7 @@ describe('decisions', { concurrency: true }, () => {
   test('a connection stays usable after a denial of a request with a small body', async (t) => {
     const upstream = await startUpstream(t, echo);
     const limits = limitSet((facts) => (facts.path === '/no' ? DENIED : UNLIMITED));
-    const { port } = await startProxy(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
     const raw = await RawClient.open(t, port);
     raw.send('POST /no HTTP/1.1\r\nHost: h\r\nContent-Length: 20000\r\n\r\n');
     await raw.until((text) => text.includes('over the limit'));
@@ -223,7 +223,7 @@ describe('decisions', { concurrency: true }, () => {
 
   test('a denial reaches the sender of a large body, and the connection is closed', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       limits: limitSet(() => DENIED),
     });
@@ -243,14 +243,14 @@ describe('decisions', { concurrency: true }, () => {
   });
 
   test('a request without a route gets a 404, and counts as an error without one', async (t) => {
-    const { port, event } = await startProxy(t, { routes: [] });
+    const { port, event } = await startProxyOnly(t, { routes: [] });
     assert.equal((await rawRequest(t, port, GET)).status, 404);
     const { outcome, route, error } = await event(0);
     assert.deepEqual({ outcome, route, error }, { outcome: 'error', route: '', error: 'no_route' });
   });
 
   test('a request with several errors is rejected for the first one in this order', async (t) => {
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       routes: [route({ match: { path: '/a' } })],
       server: { maxHeaderCount: 20, maxBodyBytes: 10 },
     });

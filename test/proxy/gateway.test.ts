@@ -12,7 +12,7 @@ import {
   route,
   SERVER,
   snapshotOf,
-  startProxy,
+  startProxyOnly,
   startUpstream,
 } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -27,7 +27,7 @@ describe('lifecycle', { concurrency: true }, () => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_req, res) => void waiting.push(res));
     const port = await freePort();
-    const { gateway } = await startProxy(t, { port, servers: [upstream.origin] });
+    const { gateway } = await startProxyOnly(t, { port, servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('the request', () => waiting.length === 1);
@@ -45,7 +45,7 @@ describe('lifecycle', { concurrency: true }, () => {
   test('an idle connection accepts another request early in the shutdown', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
     const port = await freePort();
-    const { gateway } = await startProxy(t, { port, servers: [upstream.origin] });
+    const { gateway } = await startProxyOnly(t, { port, servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await raw.until((text) => text.endsWith('ok'));
@@ -62,7 +62,7 @@ describe('lifecycle', { concurrency: true }, () => {
 
   test('a shutdown does not reset an upload that was answered early', async (t) => {
     const { clock, skip } = manualMonotonicClock();
-    const { port, gateway } = await startProxy(t, { clock, routes: [] });
+    const { port, gateway } = await startProxyOnly(t, { clock, routes: [] });
     const [idle, uploader] = [await RawClient.open(t, port), await RawClient.open(t, port)];
     uploader.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 4000000\r\n\r\n');
     await uploader.closed();
@@ -79,7 +79,7 @@ describe('lifecycle', { concurrency: true }, () => {
 
   test('idle connections are closed after a short grace period', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, gateway } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, gateway } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await raw.until((text) => text.endsWith('ok'));
@@ -89,7 +89,7 @@ describe('lifecycle', { concurrency: true }, () => {
 
   test('requests that do not finish in time are aborted', async (t) => {
     const upstream = await startUpstream(t, () => {});
-    const { port, gateway, event } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, gateway, event } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('the request', () => gateway.inFlight === 1);
@@ -99,7 +99,7 @@ describe('lifecycle', { concurrency: true }, () => {
   });
 
   test('draining an idle server ends immediately', async (t) => {
-    const { gateway } = await startProxy(t, {});
+    const { gateway } = await startProxyOnly(t, {});
     assert.equal(await gateway.drain(60_000), true);
   });
 
@@ -109,7 +109,7 @@ describe('lifecycle', { concurrency: true }, () => {
     const b = await startUpstream(t, (_req, res) => res.end('b'));
     a.server.on('connection', () => connections.a++);
     b.server.on('connection', () => connections.b++);
-    const { port, gateway } = await startProxy(t, { servers: [a.origin] });
+    const { port, gateway } = await startProxyOnly(t, { servers: [a.origin] });
     assert.equal((await rawRequest(t, port, GET)).body, 'a');
     gateway.apply(snapshotOf({ servers: [a.origin], routes: [route({ name: 'renamed' })] }));
     assert.equal((await rawRequest(t, port, GET)).body, 'a');
@@ -123,7 +123,7 @@ describe('lifecycle', { concurrency: true }, () => {
     const waiting: ServerResponse[] = [];
     const a = await startUpstream(t, (_req, res) => void waiting.push(res));
     const b = await startUpstream(t, (_req, res) => res.end('b'));
-    const { port, gateway } = await startProxy(t, { servers: [a.origin] });
+    const { port, gateway } = await startProxyOnly(t, { servers: [a.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('the request', () => waiting.length === 1);
@@ -135,7 +135,7 @@ describe('lifecycle', { concurrency: true }, () => {
 });
 
 test('a port in use is reported in one line', async (t) => {
-  const { port } = await startProxy(t, {});
+  const { port } = await startProxyOnly(t, {});
   const second = new Gateway({
     clock: systemClock,
     random: seededRandom(1),

@@ -10,8 +10,8 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { rawRequest } from '../support/clients/raw-http.ts';
-import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { startProxy } from '../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -29,7 +29,7 @@ interface Setup {
 async function start(
   t: TestContext,
   listener: (stream: ServerHttp2Stream) => void,
-  options: GatewayOptions = {},
+  options: ProxyOptions = {},
 ): Promise<Setup> {
   const streams: ServerHttp2Stream[] = [];
   const server = createServer({ maxSendHeaderBlockLength: 1_000_000 }).on(
@@ -44,7 +44,7 @@ async function start(
 
   // The last server of an upstream is never ejected, so the server is listed under two addresses.
   const { port } = server.address() as AddressInfo;
-  const gateway = await startProxy(t, {
+  const gateway = await startProxyOnly(t, {
     ...options,
     servers: [`http://127.0.0.1:${port}`, `http://localhost:${port}`],
     upstream: { http2: true, ...options.upstream },

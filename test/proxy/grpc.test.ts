@@ -9,8 +9,8 @@ import { Metadata, status } from '@grpc/grpc-js';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { EchoService } from '../support/clients/grpc.ts';
 import { EchoClient, startGrpcServer } from '../support/clients/grpc.ts';
-import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { startProxy } from '../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -23,12 +23,12 @@ interface Setup {
 async function start(
   t: TestContext,
   service: EchoService,
-  options: GatewayOptions = {},
+  options: ProxyOptions = {},
 ): Promise<Setup> {
   const { server, port } = await startGrpcServer(service);
   t.after(() => server.forceShutdown());
   const upstream = { http2: true, ...options.upstream };
-  const gateway = await startProxy(t, {
+  const gateway = await startProxyOnly(t, {
     servers: [`http://127.0.0.1:${port}`],
     ...options,
     upstream,
@@ -301,7 +301,7 @@ test('no gRPC call fails while servers restart one after the other', async (t) =
   const ports = [await freePort(), await freePort()];
   const servers = await Promise.all(ports.map((port) => startGrpcServer(service, port)));
   t.after(() => servers.map(({ server }) => server.forceShutdown()));
-  const gateway = await startProxy(t, {
+  const gateway = await startProxyOnly(t, {
     servers: servers.map(({ port }) => `http://127.0.0.1:${port}`),
     upstream: { http2: true, ejectForMs: 1 },
   });
@@ -328,8 +328,8 @@ test('no gRPC call fails while one of two instances shuts down', async (t) => {
     // Connections are checked four times as often.
     server: { headersTimeoutMs: 200 },
   };
-  const first = await startProxy(t, { ...options, port: await freePort() });
-  const second = await startProxy(t, { ...options, port: await freePort() });
+  const first = await startProxyOnly(t, { ...options, port: await freePort() });
+  const second = await startProxyOnly(t, { ...options, port: await freePort() });
   const client = new EchoClient(first.port, second.port);
   t.after(() => client.close());
   await callDuring(client, async () => {

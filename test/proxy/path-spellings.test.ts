@@ -16,7 +16,7 @@ import { rawRequest } from '../support/clients/raw-http.ts';
 import { original } from '../support/inputs/original-request.ts';
 import { LOGIN_SPELLINGS } from '../support/inputs/path-spellings.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
-import { route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { DENIED, limitSet, noLimits } from '../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../support/stand-ins/upstream.ts';
 import { echo } from '../support/stand-ins/upstream.ts';
@@ -44,7 +44,7 @@ async function send(t: TestContext, port: number, target: string, method = 'GET'
 describe('a limit on /login', () => {
   test('applies to every spelling of it, with one counter', async (t) => {
     const counted: string[] = [];
-    const { port, events } = await startProxy(t, { routes: routes(counted) });
+    const { port, events } = await startProxyOnly(t, { routes: routes(counted) });
     for (const target of [...LOGIN_SPELLINGS.limited, ...LOGIN_SPELLINGS.covered]) {
       assert.equal((await send(t, port, target)).status, 429, target);
     }
@@ -55,7 +55,7 @@ describe('a limit on /login', () => {
   });
 
   test('cannot be bypassed by spellings that servers read differently', async (t) => {
-    const { port } = await startProxy(t, { routes: routes([]) });
+    const { port } = await startProxyOnly(t, { routes: routes([]) });
     for (const target of LOGIN_SPELLINGS.rejected) {
       const { status, body } = await send(t, port, target);
       assert.deepEqual([status, JSON.parse(body).code], [400, 'ambiguous_path'], target);
@@ -64,7 +64,7 @@ describe('a limit on /login', () => {
 
   test('cannot be bypassed by a host in the path', async (t) => {
     const { origin } = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { routes: routes([]), servers: [origin] });
+    const { port } = await startProxyOnly(t, { routes: routes([]), servers: [origin] });
     for (const target of LOGIN_SPELLINGS.forwarded) {
       const { url } = JSON.parse((await send(t, port, target)).body) as Echoed;
       assert.equal(url, '/x/login', target);
@@ -106,7 +106,7 @@ describe('a limit on /login', () => {
 
   test('applies to that spelling alone with paths: exact', async (t) => {
     const { origin } = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { routes: routes([], 'exact'), servers: [origin] });
+    const { port } = await startProxyOnly(t, { routes: routes([], 'exact'), servers: [origin] });
     assert.equal((await send(t, port, '/%6cogin')).status, 429);
     assert.equal((await send(t, port, '/x/..;/login')).status, 400);
     const others = [
@@ -209,8 +209,8 @@ describe('the limits of a route also apply without its format or front controlle
 
 test('escaped control characters are forwarded and logged only with paths: exact', async (t) => {
   const { origin } = await startUpstream(t, echo);
-  const exact = await startProxy(t, { routes: routes([], 'exact'), servers: [origin] });
-  const loose = await startProxy(t, { routes: routes([]), servers: [origin] });
+  const exact = await startProxyOnly(t, { routes: routes([], 'exact'), servers: [origin] });
+  const loose = await startProxyOnly(t, { routes: routes([]), servers: [origin] });
   for (const [i, target] of ['/Icon%0D', '/login%09', '/a%7F.json'].entries()) {
     const { url } = JSON.parse((await send(t, exact.port, target)).body) as Echoed;
     assert.deepEqual([url, (await exact.event(i)).path], [target, target]);
@@ -281,7 +281,7 @@ test('paths that differ only in spelling are one key of a limit', async (t) => {
     return UNLIMITED;
   });
   const { origin } = await startUpstream(t, echo);
-  const { port, events } = await startProxy(t, { limits, servers: [origin] });
+  const { port, events } = await startProxyOnly(t, { limits, servers: [origin] });
   for (const target of ['/Items/7', '/items/7/', '/items;v=1/7']) await send(t, port, target);
   assert.deepEqual(counted, ['/items/7', '/items/7', '/items/7']);
   // Logs show the path that was forwarded.

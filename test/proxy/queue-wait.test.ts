@@ -9,7 +9,7 @@ import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { DecideOptions, LimitSet, Waiting } from '../../src/limiter/limit-set.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { isWhole, RawClient } from '../support/clients/raw-http.ts';
-import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { noLimits } from '../support/stand-ins/limit-set.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -20,7 +20,7 @@ async function startWaiting(t: TestContext, connectionBytes: number) {
   });
   const allowed = Promise.withResolvers<RequestDecision>();
   const signals: (AbortSignal | undefined)[] = [];
-  const running = await startProxy(t, {
+  const running = await startProxyOnly(t, {
     servers: [origin],
     connectionBytes,
     limits: {
@@ -86,7 +86,7 @@ describe('a reload that makes a waiting request start again', () => {
         return new Promise<RequestDecision>(() => {});
       },
     });
-    const { gateway, port, snapshot } = await startProxy(t, { limits: limitsReading('a') });
+    const { gateway, port, snapshot } = await startProxyOnly(t, { limits: limitsReading('a') });
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nContent-Type: application/json\r\n');
     client.send('Content-Length: 7\r\n\r\n{"a":1}');

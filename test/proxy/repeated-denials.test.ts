@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { quotaExceeded } from '../../src/limiter/responses/problem.ts';
 import { rawRequest, values } from '../support/clients/raw-http.ts';
-import { startProxy } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 
 function requestWith(fields = '', start = 'GET / HTTP/1.1'): string {
@@ -23,7 +23,7 @@ const VARIANTS = [
 
 it('a denial has nothing of the request before it', async (t) => {
   const limits = limitSet(() => ({ ...DENIED, response: quotaExceeded(['test'], 60) }));
-  const { port } = await startProxy(t, { servers: ['http://127.0.0.1:1'], limits });
+  const { port } = await startProxyOnly(t, { servers: ['http://127.0.0.1:1'], limits });
   const marks = VARIANTS.map(([, mark]) => mark);
   const marksOf = async (request: string): Promise<string[]> => {
     const { fields, body } = await rawRequest(t, port, request);
@@ -48,7 +48,7 @@ it('a denial has nothing of the request before it', async (t) => {
 it('a body that is not ASCII is sent and reported in bytes of UTF-8', async (t) => {
   const body = 'Später 🙂';
   const limits = limitSet(() => ({ ...DENIED, response: { status: 429, detail: '', body } }));
-  const { port, event } = await startProxy(t, { servers: ['http://127.0.0.1:1'], limits });
+  const { port, event } = await startProxyOnly(t, { servers: ['http://127.0.0.1:1'], limits });
 
   for (let i = 0; i < 2; i++) {
     const response = await rawRequest(t, port, PLAIN);

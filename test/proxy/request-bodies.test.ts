@@ -11,9 +11,9 @@ import { JsonFields } from '../../src/request/body/json-fields.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
-import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../support/instances/proxy.ts';
 import {
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../support/instances/proxy.ts';
@@ -31,7 +31,7 @@ interface Limited extends RunningProxy {
 /** A gateway whose limits read `username`, and deny `mallory`. */
 async function startLimited(
   t: TestContext,
-  options: GatewayOptions = {},
+  options: ProxyOptions = {},
   isRequired = true,
 ): Promise<Limited> {
   const users: unknown[] = [];
@@ -45,7 +45,7 @@ async function startLimited(
     ...limitSet(decide),
     body: { isRequired, paths: ['username'], keyAndConditionPaths: ['username'] },
   };
-  return { ...(await startProxy(t, { servers: [origin], limits, ...options })), users };
+  return { ...(await startProxyOnly(t, { servers: [origin], limits, ...options })), users };
 }
 
 const HEAD = 'POST /login HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n';

@@ -8,8 +8,8 @@ import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { serverSettings } from '../../src/config/schema/server.ts';
 import { upstreamSettings } from '../../src/config/schema/upstreams.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
-import type { GatewayOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { respondWith, startProxy, startRawUpstream } from '../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../support/instances/proxy.ts';
+import { respondWith, startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';
 
@@ -25,13 +25,13 @@ const MINUTE = 60_000;
 async function start(
   t: TestContext,
   servers: string[],
-  options: GatewayOptions = {},
+  options: ProxyOptions = {},
 ): Promise<RunningProxy & { pass(ms: number): void }> {
   const clock = new VirtualClock();
   clock.endOfIteration = (fn) => systemClock.endOfIteration(fn);
   const server = { ...defaultsOf(serverSettings.settings), maxConnectionsPerClient: 100 };
   const upstream = { ...defaultsOf(upstreamSettings.settings), servers };
-  const gateway = await startProxy(t, { server, upstream, clock, ...options });
+  const gateway = await startProxyOnly(t, { server, upstream, clock, ...options });
   return { ...gateway, pass: (ms) => clock.advance(ms) };
 }
 

@@ -12,7 +12,7 @@ import type { CredentialKind, CredentialRequest } from '../support/inputs/creden
 import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/inputs/credential-spellings.ts';
 import { original } from '../support/inputs/original-request.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
-import { route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import type { Echoed } from '../support/stand-ins/upstream.ts';
 import { echo } from '../support/stand-ins/upstream.ts';
 
@@ -58,7 +58,7 @@ describe('a credential has one counter, however it is spelled', () => {
   for (const kind of KINDS) {
     it(`${kind} through the proxy`, async (t) => {
       const upstream = await startUpstream(t, echo);
-      const { port, events } = await startProxy(t, {
+      const { port, events } = await startProxyOnly(t, {
         servers: [upstream.origin],
         limits: limitsBy(kind),
       });
@@ -143,7 +143,7 @@ describe('requests are not changed', () => {
     it(`by a limit in shadow mode: ${kind}`, async (t) => {
       const upstream = await startUpstream(t, echo);
       const limits = limitsBy(kind, 'shadow');
-      const { port } = await startProxy(t, { servers: [upstream.origin], limits });
+      const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
       const response = await rawRequest(t, port, request);
       assert.equal(response.status, 200);
       const { rawHeaders } = JSON.parse(response.body) as Echoed;
@@ -153,7 +153,7 @@ describe('requests are not changed', () => {
 
   it('except for the credentials that a limit depends on', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       limits: limitsBy('cookie:sid'),
     });

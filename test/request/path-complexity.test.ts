@@ -5,7 +5,7 @@ import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.t
 import { Router } from '../../src/proxy/router.ts';
 import { rawRequest } from '../support/clients/raw-http.ts';
 import { original } from '../support/inputs/original-request.ts';
-import { route, startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import type { Echoed } from '../support/stand-ins/upstream.ts';
 import { echo } from '../support/stand-ins/upstream.ts';
 
@@ -45,7 +45,7 @@ const REFUSED = {
 
 test('long paths of honest clients reach the upstream unchanged', async (t) => {
   const { origin } = await startUpstream(t, echo);
-  const { port } = await startProxy(t, { servers: [origin] });
+  const { port } = await startProxyOnly(t, { servers: [origin] });
 
   for (const [name, path] of Object.entries(ACCEPTED)) {
     const { status, body } = await rawRequest(t, port, get(path));
@@ -58,7 +58,7 @@ test('long paths of honest clients reach the upstream unchanged', async (t) => {
 });
 
 test('a path whose readings are too expensive gets a 400 that says why', async (t) => {
-  const { port } = await startProxy(t, {});
+  const { port } = await startProxyOnly(t, {});
   const router = new Router([route()]);
 
   for (const [name, path] of Object.entries(REFUSED)) {

@@ -8,7 +8,7 @@ import { CidrSet } from '../../src/base/network/ip-address.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UntrustedProxies } from '../../src/request/untrusted-proxies.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
-import { startProxy, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
 import { echo } from '../support/stand-ins/upstream.ts';
 
 const CLOSE = 'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n';
@@ -42,7 +42,7 @@ describe('an untrusted address that forwards requests of many clients', () => {
     const { logger, hints } = warnings();
     const upstream = await startUpstream(t, echo);
     const options = { servers: [upstream.origin], logger };
-    const { gateway, port, snapshot } = await startProxy(t, options);
+    const { gateway, port, snapshot } = await startProxyOnly(t, options);
     for (let i = 0; i < 20; i++) {
       await rawRequest(
         t,
@@ -60,7 +60,7 @@ describe('an untrusted address that forwards requests of many clients', () => {
 
   test('is reported behind a trusted proxy', async (t) => {
     const { logger, hints } = warnings();
-    const { port, gateway } = await startProxy(t, {
+    const { port, gateway } = await startProxyOnly(t, {
       routes: [],
       logger,
       trustedProxies: ['127.0.0.1'],
@@ -110,7 +110,7 @@ describe('a trusted proxy that does not name its clients', () => {
   test('is reported once, with the missing line of its configuration', async (t) => {
     const { logger, hints } = warnings();
     const trustedProxies = ['127.0.0.1'];
-    const { port } = await startProxy(t, { routes: [], logger, trustedProxies });
+    const { port } = await startProxyOnly(t, { routes: [], logger, trustedProxies });
     const send = (fields: string, count: number): Promise<unknown> =>
       sendAll(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`.repeat(count));
     await send('X-Forwarded-For: 192.0.2.1\r\n', 150);

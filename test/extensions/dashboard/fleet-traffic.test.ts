@@ -10,7 +10,7 @@ import { History } from '../../../src/extensions/dashboard/traffic/history.ts';
 import type { TrafficSummary } from '../../../src/extensions/dashboard/traffic/traffic-summary.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { requestEvent } from '../../support/inputs/request-events.ts';
-import { LIMIT, startAdmin } from '../../support/instances/admin-server.ts';
+import { LIMIT, startAdminOnly } from '../../support/instances/admin-server.ts';
 
 const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);
 const BOUNDS = [0.001, 0.002, 0.1];
@@ -40,7 +40,7 @@ async function snapshotOf(
     assert.ok(received !== undefined);
     return [`instance-${i}`, received] as const;
   });
-  await using running = await startAdmin({
+  await using running = await startAdminOnly({
     instance: 'instance-0',
     top: () => NO_KEYS,
     fleetTop: { collect: async () => ({ ...addUpTops(new Map(found), []), sampledFrom }) },
@@ -132,7 +132,7 @@ describe('the traffic of a fleet', () => {
     const keys = limits.slice(0, 12).map(({ name }) => ({ key: name, count: 1, error: 0 }));
     const sent = { ...NO_KEYS, host: 'web', denied: { floor: 0, keys }, traffic };
     const found = new Map(['a', 'b'].map((id) => [id, sent]));
-    await using running = await startAdmin({
+    await using running = await startAdminOnly({
       limits: () => limits,
       fleetTop: { collect: async () => addUpTops(found, []) },
     });
@@ -165,7 +165,7 @@ describe('the traffic of a fleet', () => {
   });
 
   it('is that of this instance if there are no others', async () => {
-    await using running = await startAdmin();
+    await using running = await startAdminOnly();
     const { traffic } = (await running.call({ path: '/v1/snapshot' })).json() as Snapshot;
     assert.deepEqual([traffic.scope, traffic.instances], ['instance', 1]);
   });

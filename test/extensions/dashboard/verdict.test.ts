@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { verdictOf } from '../../../src/extensions/dashboard/page/assets/verdict.js';
 import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
-import { startAdmin } from '../../support/instances/admin-server.ts';
+import { startAdminOnly } from '../../support/instances/admin-server.ts';
 
 type Upstream = Snapshot['upstreams'][number];
 type Server = Upstream['servers'][number];
@@ -238,7 +238,7 @@ const CASES: readonly (readonly [string, Changes, string, ...string[]])[] = [
 describe('the verdict', () => {
   let idle: Snapshot;
   before(async () => {
-    await using admin = await startAdmin();
+    await using admin = await startAdminOnly();
     idle = { ...((await admin.call({ path: '/v1/snapshot' })).json() as Snapshot), at: AT };
   });
 

@@ -24,7 +24,7 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { startProxy } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { encodeRequest } from '../../support/servers/rate-limit-service.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -64,7 +64,7 @@ async function start(
   const descriptors = [descriptor('enforced', false), descriptor('shadow', true)];
   service.use([{ domain: 'd', descriptors }], { ...loaded.config.rateLimitService, ...settings });
 
-  const { gateway } = await startProxy(t, { connectionBytes: 1_000_000 });
+  const { gateway } = await startProxyOnly(t, { connectionBytes: 1_000_000 });
   const handler = grpcService(service.methods, service.endpoints, service.errorHandlers);
   const { port } = await gateway.serveAt({ host: '127.0.0.1', port: 0 }, handler, 'listen');
   return { port, metrics, lines, client: await RawHttp2Client.connect(t, port) };

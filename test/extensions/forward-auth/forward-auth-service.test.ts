@@ -8,7 +8,7 @@ import { forwardAuthService } from '../../../src/extensions/forward-auth/forward
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { request } from '../../support/clients/http.ts';
-import { startProxy } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -31,7 +31,7 @@ const silent = {
 };
 
 test('an invalid auth request is logged, because proxies do not show the response', async (t) => {
-  const { gateway } = await startProxy(t, {});
+  const { gateway } = await startProxyOnly(t, {});
   const lines: string[] = [];
   const warn = (fields: object, message: string): void =>
     void lines.push(`${message}: ${JSON.stringify(fields)}`);
@@ -53,7 +53,7 @@ test('an invalid auth request is logged, because proxies do not show the respons
 });
 
 test('a shutdown waits for checks in progress', async (t) => {
-  const { gateway } = await startProxy(t, {});
+  const { gateway } = await startProxyOnly(t, {});
   const pending: ((decision: RequestDecision) => void)[] = [];
   const service = forwardAuthService(
     () => new Promise((resolve) => pending.push(resolve)),
@@ -74,7 +74,7 @@ test('a shutdown waits for checks in progress', async (t) => {
 });
 
 test('the error for a port in use names the setting', async (t) => {
-  const { gateway, port } = await startProxy(t, {});
+  const { gateway, port } = await startProxyOnly(t, {});
   await assert.rejects(
     gateway.serveAt({ host: '127.0.0.1', port }, () => {}, 'forwardAuth.listen'),
     /address in use \(another Sluice\? choose another address with forwardAuth\.listen\)/,

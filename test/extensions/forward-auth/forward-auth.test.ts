@@ -10,7 +10,7 @@ import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
 import { original } from '../../support/inputs/original-request.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
-import { route, startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { route, startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
 
@@ -157,7 +157,7 @@ describe('deciding for another proxy', () => {
 
 test('HTTP/1.0 without Host is valid for the gateway, explain and forward auth', async (t) => {
   const { origin } = await startUpstream(t, echo);
-  const { port, gateway } = await startProxy(t, { servers: [origin] });
+  const { port, gateway } = await startProxyOnly(t, { servers: [origin] });
   assert.equal((await rawRequest(t, port, 'GET /a HTTP/1.0\r\n\r\n')).status, 200);
   assert.equal((await decideForProxy(gateway.router, original({ host: '' }))).response, undefined);
   const request = { method: 'GET', url: 'http:///a', headers: {}, clientIp: undefined };

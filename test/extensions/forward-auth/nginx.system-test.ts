@@ -9,7 +9,7 @@ import type { RequestDecision } from '../../../src/limiter/deciding/request-deci
 import type { DescribedRequest } from '../../../src/request/normalized-request.ts';
 import { request } from '../../support/clients/http.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
-import { startAdmin } from '../../support/instances/admin-server.ts';
+import { startAdminOnly } from '../../support/instances/admin-server.ts';
 import { end, hasEnded, spawnOwned } from '../../support/machine/child.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
@@ -258,7 +258,7 @@ describe('nginx auth_request', () => {
 
 describe('an admin listener without a token behind nginx', () => {
   it('rejects the requests of a plain proxy_pass, except for probes', async () => {
-    await using admin = await startAdmin();
+    await using admin = await startAdminOnly();
     await using nginx = await startNginx(
       `location / { proxy_pass http://127.0.0.1:${admin.port}; }`,
     );

@@ -147,7 +147,7 @@ describe('forward auth with the documented configuration', () => {
   /**
    * Runs a proxy until the end of the test. `DIR` in its files and arguments stands for its folder.
    */
-  const startProxy = async (
+  const startFrontProxy = async (
     t: TestContext,
     program: string,
     port: number,
@@ -234,7 +234,7 @@ describe('forward auth with the documented configuration', () => {
       `http { access_log off; ${temp.join(' ')}`;
     const named = servers.replace('location / {', 'server_name example.com; location / {');
     const files = { 'nginx.conf': `${around} ${named} ${documented('default_server', port)} }` };
-    return startProxy(t, requireServer('nginx'), port, files, [
+    return startFrontProxy(t, requireServer('nginx'), port, files, [
       '-p',
       'DIR',
       '-c',
@@ -276,7 +276,7 @@ describe('forward auth with the documented configuration', () => {
   const startCaddy = (t: TestContext, port: number, block: string): Promise<void> => {
     const local = block.replace('example.com {', `http://example.com:${port} {`);
     const files = { Caddyfile: `{\n\tadmin off\n}\n${local}`, 'index.php': '' };
-    return startProxy(t, requireServer('caddy'), port, files, ['run']);
+    return startFrontProxy(t, requireServer('caddy'), port, files, ['run']);
   };
 
   it('Caddy', async (t) => {
@@ -331,7 +331,7 @@ describe('forward auth with the documented configuration', () => {
     const recipe = documented('forwardAuth:\n        address', port, checksPort);
     const files = { 'dynamic.yaml': `${recipe}${service}\n` };
     received.length = 0;
-    await startProxy(t, requireServer('traefik'), port, files, [
+    await startFrontProxy(t, requireServer('traefik'), port, files, [
       `--entryPoints.web.address=127.0.0.1:${port}`,
       '--providers.file.filename=DIR/dynamic.yaml',
       '--global.checkNewVersion=false',

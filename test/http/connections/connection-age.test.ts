@@ -13,12 +13,8 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import {
-  startProxy,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -28,11 +24,11 @@ const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
 
 /** Starts a gateway whose upstream leaves its responses in `waiting`. */
-async function start(t: TestContext, options: GatewayOptions = {}) {
+async function start(t: TestContext, options: ProxyOptions = {}) {
   const waiting: ServerResponse[] = [];
   const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
   const { clock, skip } = manualMonotonicClock();
-  const { gateway, port } = await startProxy(t, {
+  const { gateway, port } = await startProxyOnly(t, {
     clock,
     servers: [upstream.origin],
     server: { maxConnectionAgeMs: MAX_AGE_MS, streamIdleTimeoutMs: 0 },

@@ -10,8 +10,8 @@ import { parseProxyHeader } from '../../../src/http/connections/proxy-protocol.t
 import { openSession } from '../../support/clients/node-http2.ts';
 import { isWhole, parseResponse, RawClient, values } from '../../support/clients/raw-http.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
@@ -85,10 +85,10 @@ const INVALID: readonly string[] = [
   binary('2121', IPV4),
 ];
 
-async function setup(t: TestContext, options: GatewayOptions = {}): Promise<RunningProxy> {
+async function setup(t: TestContext, options: ProxyOptions = {}): Promise<RunningProxy> {
   const upstream = await startUpstream(t, echo);
   const server = { proxyProtocol: true, ...options.server };
-  return await startProxy(t, {
+  return await startProxyOnly(t, {
     servers: [upstream.origin],
     trustedProxies: [BALANCER],
     ...options,

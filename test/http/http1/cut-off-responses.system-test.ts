@@ -15,7 +15,7 @@ import { listenerTlsSettings } from '../../../src/config/schema/tls.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
-import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 
 const START_OF_RESPONSE = 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n';
 const MORE_THAN_SLUICE_BUFFERS = 'a'.repeat(70_000);
@@ -38,7 +38,7 @@ async function startStream(t: TestContext, transport: 'TCP' | 'TLS') {
   const upstream = await startRawUpstream(t, (socket) =>
     socket.once('data', () => socket.write(START_OF_RESPONSE)),
   );
-  const { gateway, port } = await startProxy(t, {
+  const { gateway, port } = await startProxyOnly(t, {
     servers: [upstream.origin],
     ...(transport === 'TLS' && { tls: listenerTls() }),
   });

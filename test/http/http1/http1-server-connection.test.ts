@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -19,7 +19,7 @@ function echoes(text: string): Echoed[] {
 describe('a client connection', { concurrency: true }, () => {
   test('reads requests correctly, however their bytes are split', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const requests =
       `\r\n${GET}POST /b HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello\r\n\r\n` +
       'PUT /c HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n' +
@@ -47,7 +47,7 @@ describe('a client connection', { concurrency: true }, () => {
 
   test('keeps the received part of a request while others are read', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const body = (name: string): string => name.repeat(50_000);
     const requests = ['a', 'b', 'c'].map((name) => ({
       name,
@@ -83,7 +83,7 @@ describe('a client connection', { concurrency: true }, () => {
   ]) {
     test(`needs little memory for the start of ${name}`, async (t) => {
       const upstream = await startUpstream(t, echo);
-      const { port } = await startProxy(t, {
+      const { port } = await startProxyOnly(t, {
         servers: [upstream.origin],
         server: { proxyProtocol: start !== '' },
         trustedProxies: ['127.0.0.1'],
@@ -105,7 +105,7 @@ describe('a client connection', { concurrency: true }, () => {
 
   test('ignores data after the last request, or after an ambiguous end', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port, events } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
     const smuggled = 'GET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n';
     for (const request of [
       'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n',
@@ -134,7 +134,7 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('that does not send HTTP gets a 400 immediately', async (t) => {
-    const { port, event } = await startProxy(t, {});
+    const { port, event } = await startProxyOnly(t, {});
     const hello = await RawClient.open(t, port);
     hello.send('\u0016\u0003\u0001\u0002\u0000\u0001');
     assert.equal(parseResponse(await hello.closed()).status, 400);
@@ -146,7 +146,7 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('with an oversized header gets a 431, even if the header is incomplete', async (t) => {
-    const { port } = await startProxy(t, { server: { maxHeaderBytes: 1_000 } });
+    const { port } = await startProxyOnly(t, { server: { maxHeaderBytes: 1_000 } });
     for (const text of [
       `GET / HTTP/1.1\r\nHost: h\r\nX: ${'x'.repeat(1_000)}\r\n\r\n`,
       `GET /${'x'.repeat(2_000)}`,
@@ -159,7 +159,7 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('that closes during a request header gets no response and is not counted', async (t) => {
-    const { port, gateway, events } = await startProxy(t, {});
+    const { port, gateway, events } = await startProxyOnly(t, {});
     for (const text of ['', 'GET / HTTP/1.1\r\nHo', '\r\n']) {
       const raw = await RawClient.open(t, port);
       raw.send(text);
@@ -171,7 +171,7 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('is reused after a request body that was discarded', async (t) => {
-    const { port } = await startProxy(t, { routes: [] });
+    const { port } = await startProxyOnly(t, { routes: [] });
     const raw = await RawClient.open(t, port);
     raw.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 10\r\n\r\nhello`);
     await raw.until((text) => text.includes('404'));
@@ -183,9 +183,9 @@ describe('a client connection', { concurrency: true }, () => {
 
   test('that reads only after its whole upload gets the response to it', async (t) => {
     const upstream = await startUpstream(t, (_, response) => response.end('x'.repeat(100_000)));
-    const missing = await startProxy(t, { routes: [] });
-    const early = await startProxy(t, { servers: [upstream.origin] });
-    const limited = await startProxy(t, {
+    const missing = await startProxyOnly(t, { routes: [] });
+    const early = await startProxyOnly(t, { servers: [upstream.origin] });
+    const limited = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { maxBodyBytes: 5_000_000 },
     });

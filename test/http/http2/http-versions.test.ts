@@ -14,8 +14,8 @@ import type { CredentialKind } from '../../support/inputs/credential-spellings.t
 import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
 import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
-import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
@@ -41,8 +41,8 @@ class BothVersions {
     this.#client = client;
   }
 
-  static async start(t: TestContext, options: GatewayOptions): Promise<BothVersions> {
-    const gateway = await startProxy(t, options);
+  static async start(t: TestContext, options: ProxyOptions): Promise<BothVersions> {
+    const gateway = await startProxyOnly(t, options);
     return new BothVersions(t, gateway, await RawHttp2Client.connect(t, gateway.port));
   }
 
@@ -161,7 +161,7 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
   });
 
   test('rejected requests are logged with method and path', async (t) => {
-    const { port, events } = await startProxy(t, {});
+    const { port, events } = await startProxyOnly(t, {});
     const client = await RawHttp2Client.connect(t, port);
     const line = (method: string, scheme: string) => [
       ':method',

@@ -19,10 +19,10 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
   route,
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
@@ -52,14 +52,14 @@ const FAST: Clock = { ...manualMonotonicClock().clock, every: () => ({ cancel: (
 
 async function start(
   t: TestContext,
-  options: GatewayOptions = { routes: [], clock: FAST },
+  options: ProxyOptions = { routes: [], clock: FAST },
   settings = '',
 ): Promise<Target> {
   const closed: ConnectionCloseReason[] = [];
   const telemetry = {
     connectionClosed: (reason: ConnectionCloseReason) => void closed.push(reason),
   };
-  const gateway = await startProxy(t, {
+  const gateway = await startProxyOnly(t, {
     telemetry,
     ...options,
   });

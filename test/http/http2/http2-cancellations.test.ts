@@ -17,8 +17,8 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -27,19 +27,19 @@ const { NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM, NGHTTP2_REFUSED_STREAM } = co
 const CALL = [...POST, 'content-type', 'application/grpc'];
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
 /** Keeps all requests in the gateway, as a method that hangs does. */
-const HANGING: GatewayOptions = { limits: limitSet(() => new Promise(() => {})) };
+const HANGING: ProxyOptions = { limits: limitSet(() => new Promise(() => {})) };
 
 const cancel = (id: number): string => frame(FRAMES.reset, 0, id, uint32(NGHTTP2_CANCEL));
 
 /** Starts a gateway whose time passes only with `skip`, and connects a client to it. */
-async function start(t: TestContext, options: GatewayOptions) {
+async function start(t: TestContext, options: ProxyOptions) {
   const { clock, skip } = manualMonotonicClock();
   const warnings: object[] = [];
   const logger: Logger = {
     ...silentLogger,
     warn: (fields, message) => void warnings.push({ ...fields, message }),
   };
-  const running = await startProxy(t, { upstream: { http2: true }, clock, logger, ...options });
+  const running = await startProxyOnly(t, { upstream: { http2: true }, clock, logger, ...options });
   const client = await RawHttp2Client.connect(t, running.port);
   let nextId = -1;
 

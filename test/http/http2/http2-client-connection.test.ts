@@ -20,7 +20,7 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import {
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
@@ -71,7 +71,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.respond({ ':status': 200, 'x-authority': headers[':authority'] });
       setTimeout(() => stream.end(headers[':path']), 20);
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const responses = await Promise.all(
       Array.from({ length: 40 }, (_, i) => rawRequest(t, port, get(`/${i}`))),
     );
@@ -87,7 +87,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.respond();
       stream.pipe(stream);
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const body = randomBytes(3_000_000);
     const response = await fetch(`http://127.0.0.1:${port}/`, { method: 'POST', body });
     assert.ok(Buffer.from(await response.arrayBuffer()).equals(body));
@@ -103,7 +103,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       },
       { maxSessionMemory: 1_000 },
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const http1 = await Promise.all(Array.from({ length: 5 }, () => RawClient.open(t, port)));
     for (const { socket } of http1) socket.pause().write(get('/large'));
     // Never enlarges the windows of its streams.
@@ -139,7 +139,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         peers.push(peer);
       });
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const upload = async (body: string): Promise<RawClient> => {
       const client = await RawClient.open(t, port);
       client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
@@ -184,7 +184,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
           socket.write(frame(FRAMES.data, 0, 1, 'x').repeat(900) + frame(0, 1, 1), 'latin1');
       });
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
     await client.until((text) => text.includes('first'));
@@ -204,7 +204,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       },
       { maxSessionMemory: 1_000 },
     );
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       upstream: http2,
       connectionBytes: 4_000_000,
@@ -223,7 +223,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         streams.push(stream);
       });
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const client = await RawClient.open(t, port);
     for (let i = 1; i <= 3; i++) {
       client.text = '';
@@ -248,7 +248,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.write('hello');
       setTimeout(() => stream.end(), 20);
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const session = openSession(t, `http://127.0.0.1:${port}`);
     const trailers = await new Promise<IncomingHttpHeaders>((resolve, reject) => {
       session.request().on('trailers', resolve).on('error', reject).resume();
@@ -272,7 +272,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       { settings: { initialWindowSize: 100_000_000 } },
     );
     upstream.server.on('session', (session) => session.setLocalWindowSize(100_000_000));
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const response = await fetch(`http://127.0.0.1:${port}/`, {
       method: 'POST',
       body: Buffer.alloc(20_000_000),
@@ -289,7 +289,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         stream.end('ok');
       }
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const response = await rawRequest(
       t,
       port,
@@ -306,7 +306,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       else if (count === 2) void destroySession(stream.session);
       else stream.respond({}, { endStream: true });
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     assert.equal((await rawRequest(t, port, get('/'))).status, 502);
     assert.equal((await rawRequest(t, port, get('/'))).status, 200);
   });
@@ -320,7 +320,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         stream.pipe(stream);
       }
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nfirst\r\n');
     await eventually('the second attempt', () => count === 2);
@@ -333,7 +333,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.respond();
       setTimeout(() => stream.end('ok'), 50);
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const first = rawRequest(t, port, get('/'));
     await eventually('the connection', () => upstream.sessions.size === 1);
     // After `close()`, Node.js would reset a late stream inside its parser, and could crash.
@@ -344,7 +344,10 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
 
   test('explains why a request failed', async (t) => {
     const upstream = await startServer(t, (stream) => resetStream(stream, NGHTTP2_INTERNAL_ERROR));
-    const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port, event } = await startProxyOnly(t, {
+      servers: [upstream.origin],
+      upstream: http2,
+    });
     assert.equal((await rawRequest(t, port, get('/'))).status, 502);
     assert.match(
       (await event(0)).upstreamError?.cause ?? '',
@@ -360,7 +363,10 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         frame(FRAMES.data, 0, 1, 'first') + header + frame(FRAMES.data, END_STREAM, 1, 'last');
       socket.once('data', () => socket.write(response, 'latin1'));
     });
-    const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port, event } = await startProxyOnly(t, {
+      servers: [upstream.origin],
+      upstream: http2,
+    });
     assert.equal((await rawRequest(t, port, get('/'))).status, 502);
     assert.match(
       (await event(0)).upstreamError?.cause ?? '',
@@ -370,7 +376,10 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
 
   test('reports a server that only speaks HTTP/1.1', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port, event } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+    const { port, event } = await startProxyOnly(t, {
+      servers: [upstream.origin],
+      upstream: http2,
+    });
     assert.equal((await rawRequest(t, port, get('/'))).status, 502);
     const { upstreamError } = await event(0);
     assert.match(upstreamError?.cause ?? '', /the server does not support HTTP\/2/);
@@ -390,7 +399,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       upstream: { ...http2, timeoutMs: 60_000 },
       clock,
     };
-    const { port } = await startProxy(t, options);
+    const { port } = await startProxyOnly(t, options);
     await rawRequest(t, port, get('/first'));
     const report = rawRequest(t, port, get('/report'));
     await eventually('the request', () => finish !== undefined);
@@ -408,7 +417,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       if (headers[':path'] === '/other')
         setTimeout(() => stream.respond({}, { endStream: true }), 100);
     });
-    const { port, gateway } = await startProxy(t, {
+    const { port, gateway } = await startProxyOnly(t, {
       servers: [upstream.origin],
       upstream: http2,
     });

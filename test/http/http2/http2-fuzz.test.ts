@@ -12,7 +12,7 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -78,7 +78,7 @@ function respondInRotation(): RequestListener {
 
 test('any sequence of frames ends all its requests, and leaves other clients alone', async (t) => {
   const upstream = await startUpstream(t, respondInRotation());
-  const { port, gateway } = await startProxy(t, { servers: [upstream.origin] });
+  const { port, gateway } = await startProxyOnly(t, { servers: [upstream.origin] });
   const property = fc.asyncProperty(
     fc.array(frames, { minLength: 1, maxLength: 30 }),
     fc.nat(200),

@@ -8,7 +8,7 @@ import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { openPool, send } from '../../support/clients/http2-pool.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
-import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -64,7 +64,7 @@ const upstream = { http2: true };
 describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
   test('applies to the byte, and leaves the connection intact', async (t) => {
     const server = await startServer(t, LIMIT);
-    const { port, event } = await startProxy(t, { servers: [server.origin], upstream });
+    const { port, event } = await startProxyOnly(t, { servers: [server.origin], upstream });
     await rawRequest(t, port, padded(0));
     const room = LIMIT - Number(server.sizes[0]);
 
@@ -91,7 +91,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     test(`applies to the ${part} of the first request, and ejects no server`, async (t) => {
       const servers = [await startServer(t, LIMIT), await startServer(t, LIMIT)];
       const reports: string[] = [];
-      const { port } = await startProxy(t, {
+      const { port } = await startProxyOnly(t, {
         servers: servers.map(({ origin }) => origin),
         upstream,
         telemetry: {
@@ -112,7 +112,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
       [undefined, padded(LIMIT)],
     ] as const) {
       const server = await startServer(t, limit);
-      const { port } = await startProxy(t, { servers: [server.origin], upstream });
+      const { port } = await startProxyOnly(t, { servers: [server.origin], upstream });
       assert.equal((await rawRequest(t, port, request)).status, 200);
       await eventually('the large fields', () => server.sizes.some((size) => size > LIMIT / 2));
     }
@@ -133,7 +133,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
       arrived += 1;
       return UNLIMITED;
     });
-    const { port } = await startProxy(t, { servers: [origin], upstream, limits });
+    const { port } = await startProxyOnly(t, { servers: [origin], upstream, limits });
 
     const responses = Array.from({ length: 4 }, () => rawRequest(t, port, padded(LIMIT / 2)));
     await eventually(
@@ -177,7 +177,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
       socket.once('data', () => socket.end());
     });
     const servers = [closing.origin, (await startServer(t, LIMIT)).origin];
-    const { port } = await startProxy(t, { servers, upstream });
+    const { port } = await startProxyOnly(t, { servers, upstream });
 
     while (!hasClosed) {
       assert.equal((await rawRequest(t, port, padded(LIMIT / 2))).status, 200);
@@ -189,7 +189,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const wereSent: (boolean | undefined)[] = [];
     const settle = (wasSent?: boolean): void => void wereSent.push(wasSent);
     const limits = limitSet(() => ({ ...UNLIMITED, charges: { meter: undefined, settle } }));
-    const { port, event } = await startProxy(t, { servers: [server.origin], upstream, limits });
+    const { port, event } = await startProxyOnly(t, { servers: [server.origin], upstream, limits });
     await rawRequest(t, port, padded(LIMIT));
     await rawRequest(t, port, withTrailers(LIMIT + 1));
     await event(1);
@@ -200,7 +200,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const servers = [await startServer(t, LIMIT), await startServer(t, LIMIT)];
     const { clock, skip } = manualMonotonicClock();
     const origins = servers.map(({ origin }) => origin);
-    const { port } = await startProxy(t, { servers: origins, upstream, clock });
+    const { port } = await startProxyOnly(t, { servers: origins, upstream, clock });
     // Servers are used in round-robin order, so the first one gets both large headers.
     await rawRequest(t, port, padded(LIMIT));
     await rawRequest(t, port, GET);
@@ -212,7 +212,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
 
   test('ends a gRPC call with RESOURCE_EXHAUSTED', async (t) => {
     const server = await startServer(t, LIMIT);
-    const { port } = await startProxy(t, { servers: [server.origin], upstream });
+    const { port } = await startProxyOnly(t, { servers: [server.origin], upstream });
     const call = openSession(t, `http://127.0.0.1:${port}`).request({
       ':method': 'POST',
       ':path': '/a.B/C',

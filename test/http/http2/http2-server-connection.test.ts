@@ -5,8 +5,8 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { values } from '../../support/clients/raw-http.ts';
-import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
@@ -51,9 +51,9 @@ function send(
 
 async function start(
   t: TestContext,
-  options: GatewayOptions,
+  options: ProxyOptions,
 ): Promise<RunningProxy & { readonly session: ClientHttp2Session }> {
-  const gateway = await startProxy(t, options);
+  const gateway = await startProxyOnly(t, options);
   const session = openSession(t, `http://127.0.0.1:${gateway.port}`);
   return { ...gateway, session };
 }

@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -16,7 +16,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
           decide = resolve;
         }),
     );
-    const { port, gateway } = await startProxy(t, { limits });
+    const { port, gateway } = await startProxyOnly(t, { limits });
     const client = await RawHttp2Client.connect(t, port);
     const body = frame(FRAMES.data, 0, 1, 'x'.repeat(16_384));
     let sent = 0;
@@ -39,7 +39,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
 
   test('accepts content from a trusted proxy while some requests are not read', async (t) => {
     const limits = limitSet(() => new Promise(() => {}));
-    const { port, gateway } = await startProxy(t, { limits, trustedProxies: ['127.0.0.1'] });
+    const { port, gateway } = await startProxyOnly(t, { limits, trustedProxies: ['127.0.0.1'] });
     const client = await RawHttp2Client.connect(t, port);
     const body = frame(FRAMES.data, 0, 1, 'x'.repeat(16_384));
     for (let id = 1; id < 20; id += 2) {
@@ -57,7 +57,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
       const fields = { 'x-path': url, 'x-group': url.slice(0, 2), [`x-${url.slice(-1)}`]: 'same' };
       setTimeout(() => response.writeHead(200, fields).end(url), Number(url.slice(-1)) % 3);
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const session = openSession(t, `http://127.0.0.1:${port}`);
     const request = (path: string, isAborted: boolean): Promise<void> =>
       new Promise((resolve, reject) => {

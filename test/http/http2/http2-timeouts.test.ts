@@ -15,8 +15,8 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxy, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
@@ -31,10 +31,10 @@ const LARGE_WINDOWS =
 
 async function start(
   t: TestContext,
-  options: GatewayOptions,
+  options: ProxyOptions,
 ): Promise<RunningProxy & { readonly client: RawHttp2Client; skip(ms: number): void }> {
   const { clock, skip } = manualMonotonicClock();
-  const gateway = await startProxy(t, { clock, ...options });
+  const gateway = await startProxyOnly(t, { clock, ...options });
   return { ...gateway, client: await RawHttp2Client.connect(t, gateway.port), skip };
 }
 
@@ -141,7 +141,7 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   test('a body that arrives slower than the minimum rate gets a 408', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
     const clock = new VirtualClock();
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { minBodyRate: 100, requestTimeoutMs: 0, streamIdleTimeoutMs: 0 },
       upstream: { timeoutMs: 0 },
@@ -252,7 +252,7 @@ describe('a graceful shutdown', () => {
   test('announces the end, serves requests in transit, and names the last one', async (t) => {
     const waiting: ServerResponse[] = [];
     const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
-    const gateway = await startProxy(t, {
+    const gateway = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { headersTimeoutMs: 100 },
     });
@@ -284,7 +284,7 @@ describe('a shutdown after downloads', () => {
   async function startDownloader(t: TestContext, responseBytes: number) {
     const upstream = await startUpstream(t, (_, res) => res.end(Buffer.alloc(responseBytes)));
     const clock = new VirtualClock();
-    const { gateway, port } = await startProxy(t, {
+    const { gateway, port } = await startProxyOnly(t, {
       clock,
       servers: [upstream.origin],
       server: { keepAliveTimeoutMs: 0 },

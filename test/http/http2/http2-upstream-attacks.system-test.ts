@@ -14,7 +14,7 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
@@ -67,7 +67,7 @@ test('aborted requests do not affect others on the same upstream connection', as
   });
   const slow: Http2ServerResponse[] = [];
   const upstream = await startRawUpstream(t, (socket) => void server.emit('connection', socket));
-  const { port, events } = await startProxy(t, {
+  const { port, events } = await startProxyOnly(t, {
     servers: [upstream.origin],
     upstream: http2,
     trustedProxies: ['127.0.0.1'],
@@ -82,7 +82,7 @@ test('aborted requests do not affect others on the same upstream connection', as
 
 test('requests use another connection if the upstream does not read those before', async (t) => {
   const upstream = await attacker(t, (socket) => void socket.pause());
-  const { port } = await startProxy(t, {
+  const { port } = await startProxyOnly(t, {
     servers: [upstream.origin],
     upstream: http2,
     trustedProxies: ['127.0.0.1'],
@@ -97,7 +97,7 @@ test('requests use another connection if the upstream does not read those before
 
 test('a few large requests do not pile up on a connection that is not read', async (t) => {
   const upstream = await startRawUpstream(t, (socket) => void socket.pause().write(SETTINGS));
-  const { port, gateway } = await startProxy(t, {
+  const { port, gateway } = await startProxyOnly(t, {
     servers: [upstream.origin],
     upstream: http2,
     server: { maxHeaderBytes: 300_000 },
@@ -123,7 +123,7 @@ test('informational responses are dropped while the client does not read them', 
       hasReplied ||= chunk.includes('12345678');
     });
   });
-  const { port } = await startProxy(t, { servers: [upstream.origin], upstream: http2 });
+  const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
   const client = await RawClient.open(t, port);
   client.socket.pause();
   client.send(GET);
@@ -158,7 +158,7 @@ describe('an HTTP/2 upstream that floods its connection is disconnected', {
           : headers(1, [':status', '200'], 0);
         socket.write(start + flood.repeat(2_100), 'latin1');
       });
-      const { port } = await startProxy(t, {
+      const { port } = await startProxyOnly(t, {
         servers: [upstream.origin],
         upstream: http2,
         clock: FAST,

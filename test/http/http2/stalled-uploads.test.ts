@@ -10,8 +10,8 @@ import { STREAM_WINDOW } from '../../../src/http/http2/http2-stream.ts';
 import { CONNECTION_WINDOW } from '../../../src/http/http2/multiplexer.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
-import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxy } from '../../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -36,7 +36,7 @@ async function startWithUpstream(t: TestContext): Promise<ClientHttp2Session> {
   assert.ok(address !== null && typeof address === 'object');
 
   const servers = [`http://127.0.0.1:${address.port}`];
-  const { port } = await startProxy(t, { servers, upstream: { http2: true } });
+  const { port } = await startProxyOnly(t, { servers, upstream: { http2: true } });
   return openSession(t, `http://127.0.0.1:${port}`, { maxSessionMemory: 1_000 });
 }
 
@@ -67,9 +67,9 @@ describe('an upload of 2 MB completes on the same connection as', () => {
 });
 
 /** Starts a gateway that holds all content, because its limit never decides. */
-function startHolding(t: TestContext, options: GatewayOptions = {}): Promise<RunningProxy> {
+function startHolding(t: TestContext, options: ProxyOptions = {}): Promise<RunningProxy> {
   const limits = limitSet(() => new Promise(() => {}));
-  return startProxy(t, { limits, upstream: { http2: true }, ...options });
+  return startProxyOnly(t, { limits, upstream: { http2: true }, ...options });
 }
 
 /** Returns the frames of a gRPC call that sends `bytes` and stays open. */

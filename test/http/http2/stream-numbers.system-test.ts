@@ -18,7 +18,7 @@ registerHooks({
   },
 });
 const { rawRequest } = await import('../../support/clients/raw-http.ts');
-const { startProxy } = await import('../../support/instances/proxy.ts');
+const { startProxyOnly } = await import('../../support/instances/proxy.ts');
 
 test('a connection to an upstream is replaced before its stream numbers run out', async (t) => {
   const streams: (number | undefined)[] = [];
@@ -28,7 +28,7 @@ test('a connection to an upstream is replaced before its stream numbers run out'
   });
   await new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve));
   t.after(() => server.close());
-  const { port } = await startProxy(t, {
+  const { port } = await startProxyOnly(t, {
     servers: [`http://127.0.0.1:${(server.address() as AddressInfo).port}`],
     upstream: { http2: true },
   });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
-import { respondWith, startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { respondWith, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 
 const get = (...fields: readonly string[]): string =>
@@ -19,7 +19,7 @@ function corsOf(fields: readonly string[]): Record<string, string> {
 
 describe('CORS fields of responses that Sluice generates', { concurrency: true }, () => {
   test('let the page that sent the request read a 429 and its fields', async (t) => {
-    const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
+    const { port } = await startProxyOnly(t, { limits: limitSet(() => DENIED) });
     const { status, fields } = await rawRequest(t, port, get(ORIGIN, 'Sec-Fetch-Site: cross-site'));
     assert.equal(status, 429);
     assert.deepEqual(corsOf(fields), {
@@ -30,7 +30,7 @@ describe('CORS fields of responses that Sluice generates', { concurrency: true }
   });
 
   test('with credentials, allow only pages of the same site', async (t) => {
-    const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
+    const { port } = await startProxyOnly(t, { limits: limitSet(() => DENIED) });
     const allowed = async (...fields: string[]): Promise<string | undefined> =>
       corsOf((await rawRequest(t, port, get(ORIGIN, ...fields))).fields)[
         'access-control-allow-credentials'
@@ -41,14 +41,14 @@ describe('CORS fields of responses that Sluice generates', { concurrency: true }
   });
 
   test('are part of error responses', async (t) => {
-    const { port } = await startProxy(t, { servers: ['http://127.0.0.1:9'] });
+    const { port } = await startProxyOnly(t, { servers: ['http://127.0.0.1:9'] });
     const { status, fields } = await rawRequest(t, port, get(ORIGIN));
     assert.equal(status, 502);
     assert.equal(corsOf(fields)['access-control-allow-origin'], 'https://app.example.com');
   });
 
   test('are absent without Origin', async (t) => {
-    const { port } = await startProxy(t, { limits: limitSet(() => DENIED) });
+    const { port } = await startProxyOnly(t, { limits: limitSet(() => DENIED) });
     assert.deepEqual(corsOf((await rawRequest(t, port, get())).fields), {});
   });
 });
@@ -59,14 +59,14 @@ describe('responses of the application', { concurrency: true }, () => {
     headers: ['RateLimit-Policy', 'p', 'RateLimit', 'r'],
   }));
   const responseWith = async (
-    t: Parameters<typeof startProxy>[0],
+    t: Parameters<typeof startProxyOnly>[0],
     field: string,
   ): Promise<Record<string, string>> => {
     const upstream = await startRawUpstream(
       t,
       respondWith(`HTTP/1.1 200 OK\r\n${field}Content-Length: 0\r\n\r\n`),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
     return corsOf((await rawRequest(t, port, get(ORIGIN))).fields);
   };
 
@@ -94,7 +94,7 @@ describe('a denied request', { concurrency: true }, () => {
   const limits = limitSet(() => ({ ...DENIED, response: rejection }));
 
   test('gets a page if the client prefers HTML, as browsers do', async (t) => {
-    const { port } = await startProxy(t, { limits });
+    const { port } = await startProxyOnly(t, { limits });
     const isPage = async (...accept: string[]): Promise<boolean> => {
       const response = await rawRequest(t, port, get(...accept.map((value) => `Accept: ${value}`)));
       assert.deepEqual(values(response.fields, 'vary'), ['Accept']);
@@ -122,7 +122,7 @@ describe('a denied request', { concurrency: true }, () => {
       body: 'Slow down',
     };
     const headers = [...DENIED.headers, 'Access-Control-Allow-Credentials', 'true'];
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       limits: limitSet(() => ({ ...DENIED, headers, response: own })),
     });
     const response = await rawRequest(

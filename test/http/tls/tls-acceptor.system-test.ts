@@ -21,9 +21,9 @@ import { isWhole, RawClient, values } from '../../support/clients/raw-http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { tlsWith } from '../../support/inputs/listener-tls.ts';
-import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
 import {
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
@@ -43,9 +43,9 @@ before(async () => {
 });
 after(() => files.remove());
 
-async function start(t: TestContext, options: GatewayOptions = {}): Promise<RunningProxy> {
+async function start(t: TestContext, options: ProxyOptions = {}): Promise<RunningProxy> {
   const upstream = await startUpstream(t, echo);
-  return startProxy(t, { servers: [upstream.origin], tls: tlsWith([files]), ...options });
+  return startProxyOnly(t, { servers: [upstream.origin], tls: tlsWith([files]), ...options });
 }
 
 async function get(
@@ -577,7 +577,7 @@ async function openRecordWriter(t: TestContext, port: number, options: Connectio
 }
 
 describe('after the handshake, a TLS listener', () => {
-  async function startCounting(t: TestContext, options: GatewayOptions = {}) {
+  async function startCounting(t: TestContext, options: ProxyOptions = {}) {
     const closed: string[] = [];
     const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
     return { closed, ...(await start(t, { telemetry, ...options })) };

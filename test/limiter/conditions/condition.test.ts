@@ -13,7 +13,7 @@ import { normalizeDescribed } from '../../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../../src/request/trusted-proxies.ts';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
 import { API_KEY, bench, facts, limit } from '../../support/instances/limiter.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
 
@@ -261,7 +261,7 @@ describe('a limit with a condition', () => {
 describe('the gateway', () => {
   async function start(t: TestContext, config: LimitConfig) {
     const { origin } = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [origin], limits: bench([config]).set });
+    const { port } = await startProxyOnly(t, { servers: [origin], limits: bench([config]).set });
     return (target: string, body: string, fields = 'Content-Type: application/json') => {
       const head = `POST ${target} HTTP/1.1\r\nHost: a\r\n${fields}\r\n`;
       return rawRequest(t, port, `${head}Content-Length: ${body.length}\r\n\r\n${body}`);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
 
@@ -11,7 +11,7 @@ function requestWith(...fields: string[]): string {
 }
 
 test('a loop ends with a 508 after ten passes, whatever the client sends', async (t) => {
-  const { gateway, port, snapshot, events, event } = await startProxy(t, {});
+  const { gateway, port, snapshot, events, event } = await startProxyOnly(t, {});
   gateway.apply(snapshot({ servers: [`http://127.0.0.1:${port}`] }));
 
   for (const field of ['Accept: */*', 'Connection: cdn-loop', 'CDN-Loop: other; open="']) {
@@ -27,7 +27,7 @@ test('a loop ends with a 508 after ten passes, whatever the client sends', async
 
 test('nine passes and any entries of other proxies are forwarded, in one field', async (t) => {
   const upstream = await startUpstream(t, echo);
-  const { port } = await startProxy(t, { servers: [upstream.origin] });
+  const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
   const entries = Array(9).fill('cloudflare; loops=1,sluice , sluice.example, my-sluice');
   const fields = entries.map((entry) => `cdn-loop: ${entry}`);
 

@@ -9,7 +9,7 @@ import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import {
   respondWith,
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
@@ -56,7 +56,7 @@ test('a meter follows the response and changes it', async (t) => {
     setTimeout(() => res.end('two'), 5);
   });
   const { decision, events } = metered();
-  const { port, event } = await startProxy(t, {
+  const { port, event } = await startProxyOnly(t, {
     servers: [origin],
     limits: limitSet(() => decision),
   });
@@ -84,7 +84,10 @@ test('settling knows whether the server may still process the request', async (t
   ] as const;
   for (const [origin, expected] of cases) {
     const { decision, events } = metered();
-    const gateway = await startProxy(t, { servers: [origin], limits: limitSet(() => decision) });
+    const gateway = await startProxyOnly(t, {
+      servers: [origin],
+      limits: limitSet(() => decision),
+    });
     const client = await RawClient.open(t, gateway.port);
     client.send(GET);
     if (origin === silent.origin) await eventually('the request', () => silent.sockets.size > 0);
@@ -113,7 +116,7 @@ test('a server that rejects a changed body gets the next one', async (t) => {
     ...limitSet(() => decision),
     body: { isRequired: false, paths: ['original'], keyAndConditionPaths: [] },
   };
-  const { port } = await startProxy(t, { servers: [origin], limits });
+  const { port } = await startProxyOnly(t, { servers: [origin], limits });
   const json = 'Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{"original":1}';
   const { status, body } = await rawRequest(t, port, `POST / HTTP/1.1\r\nHost: h\r\n${json}`);
   assert.deepEqual([status, body], [200, 'OK!']);
@@ -127,7 +130,7 @@ test('a changed body has no digests or compression, unlike the next request', as
     ...limitSet(() => metered(['{"changed":true}']).decision),
     body: { isRequired: false, paths: ['original'], keyAndConditionPaths: [] },
   };
-  const { port } = await startProxy(t, { servers: [origin], limits });
+  const { port } = await startProxyOnly(t, { servers: [origin], limits });
   const request = [
     'POST / HTTP/1.1',
     'Host: h',
@@ -158,7 +161,11 @@ test('a body that a server rejects is sent again over HTTP/2, too', async (t) =>
   t.after(() => server.close());
   const limits = limitSet(() => metered(['changed', undefined]).decision);
   const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const { port } = await startProxy(t, { servers: [origin], upstream: { http2: true }, limits });
+  const { port } = await startProxyOnly(t, {
+    servers: [origin],
+    upstream: { http2: true },
+    limits,
+  });
   for (let i = 0; i < 2; i++) {
     const { status, body } = await rawRequest(
       t,

@@ -5,7 +5,7 @@ import { parseResponse, RawClient, rawRequest, values } from '../../support/clie
 import {
   respondWith,
   route,
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
@@ -17,7 +17,7 @@ import { eventually } from '../../support/time/eventually.ts';
 describe('edge cases of HTTP', () => {
   test('hop-by-hop fields and fields named in Connection are not forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const response = await rawRequest(
       t,
       port,
@@ -44,7 +44,7 @@ describe('edge cases of HTTP', () => {
 
   test('TE: trailers is forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const response = await rawRequest(
       t,
       port,
@@ -62,7 +62,7 @@ describe('edge cases of HTTP', () => {
           'Proxy-Authenticate: Basic\r\nUpgrade: foo\r\nTE: x\r\n\r\nok',
       ),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const { fields, body } = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(body, 'ok');
     for (const name of ['x-hop', 'proxy-authenticate', 'upgrade', 'te'])
@@ -73,7 +73,7 @@ describe('edge cases of HTTP', () => {
 
   test('two Host fields, none, or an invalid one are rejected with 400', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     for (const hostFields of [
       'Host: a\r\nHost: a\r\n',
       '',
@@ -94,7 +94,7 @@ describe('edge cases of HTTP', () => {
   test('the authority of an absolute-form target replaces Host', async (t) => {
     const upstream = await startUpstream(t, echo);
     const routes = [route({ name: 'right', match: { host: 'right' } })];
-    const { port } = await startProxy(t, { servers: [upstream.origin], routes });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], routes });
     const response = await rawRequest(
       t,
       port,
@@ -128,7 +128,7 @@ describe('edge cases of HTTP', () => {
         seen.push(`${req.method} ${req.url}`);
         res.end();
       });
-      const { port } = await startProxy(t, { servers: [upstream.origin] });
+      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
       const client = await RawClient.open(t, port);
       client.send(
         `POST /a HTTP/1.1\r\nHost: h\r\n${fields}\r\nhelloGET /smuggled HTTP/1.1\r\n` +
@@ -147,7 +147,7 @@ describe('edge cases of HTTP', () => {
       seen.push(req.url ?? '');
       res.end();
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send(
       'OPTIONS / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n5\r\n' +
@@ -159,7 +159,7 @@ describe('edge cases of HTTP', () => {
 
   test('100 Continue is not sent before the limiter has decided', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       limits: limitSet(() => DENIED),
     });
@@ -172,7 +172,7 @@ describe('edge cases of HTTP', () => {
 
   test('100 Continue is sent once the request is allowed; Expect is not forwarded', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     for (const framing of [
       'Content-Length: 5',
       'Content-Length: 20000',
@@ -196,7 +196,7 @@ describe('edge cases of HTTP', () => {
 
   test('an empty Expect is ignored', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const request = 'POST / HTTP/1.1\r\nHost: h\r\nExpect: \r\nContent-Length: 2\r\n\r\nhi';
     const response = await rawRequest(t, port, request);
     assert.equal(response.status, 200);
@@ -204,7 +204,7 @@ describe('edge cases of HTTP', () => {
   });
 
   test('another expectation is rejected with 417', async (t) => {
-    const { port } = await startProxy(t, {});
+    const { port } = await startProxyOnly(t, {});
     const response = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\nExpect: tea\r\n\r\n');
     assert.equal(response.status, 417);
   });
@@ -222,7 +222,7 @@ describe('edge cases of HTTP', () => {
   ] as const) {
     test(`a response with ${name} becomes a 502`, async (t) => {
       const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 200 OK\r\n${head}\r\nok`));
-      const { port } = await startProxy(t, { servers: [upstream.origin] });
+      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
       const response = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
       assert.equal(response.status, 502);
       assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
@@ -240,7 +240,7 @@ describe('edge cases of HTTP', () => {
       t,
       respondWith((head) => answers[head.split(' ')[1] ?? ''] ?? ''),
     );
-    const { port, events } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
     const head = await rawRequest(t, port, 'HEAD /head HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.deepEqual(
       [head.status, values(head.fields, 'content-length'), values(head.fields, 'etag'), head.body],
@@ -277,7 +277,7 @@ describe('edge cases of HTTP', () => {
           'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok',
       ),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     const text = await client.until((all) => all.endsWith('ok'));
@@ -297,7 +297,7 @@ describe('edge cases of HTTP', () => {
           '0\r\nX-Sum: 7\r\nHost: evil\r\nSet-Cookie: a=b\r\nAuthorization: c\r\n\r\n',
       ),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.1\r\nHost: h\r\nTE: trailers\r\nConnection: TE\r\n\r\n');
     const text = await client.until((all) => all.includes('\r\n0\r\n') && all.endsWith('\r\n\r\n'));
@@ -307,7 +307,7 @@ describe('edge cases of HTTP', () => {
 
   test('request trailers are forwarded, without fields for the header', {}, async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const response = await rawRequest(
       t,
       port,
@@ -324,7 +324,7 @@ describe('edge cases of HTTP', () => {
   test('clients cannot send a header that a limit uses as a trailer', async (t) => {
     const upstream = await startUpstream(t, echo);
     const limits = { ...noLimits, credentials: { headers: ['x-api-key'], cookies: [] } };
-    const { port } = await startProxy(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
     const response = await rawRequest(
       t,
       port,
@@ -337,7 +337,7 @@ describe('edge cases of HTTP', () => {
   test('clients cannot send a header that the route sets as a trailer', async (t) => {
     const upstream = await startUpstream(t, echo);
     const requestHeaders = { host: undefined, set: ['X-User', 'anonymous'], names: ['X-User'] };
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       routes: [route({ requestHeaders })],
     });
@@ -355,7 +355,7 @@ describe('edge cases of HTTP', () => {
   test('a request without Host gets that of the server, whatever the route sets', async (t) => {
     const upstream = await startUpstream(t, echo);
     const requestHeaders = { host: '{host}', set: [], names: ['Host'] };
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       routes: [route({ requestHeaders })],
     });
@@ -412,7 +412,7 @@ describe('edge cases of HTTP', () => {
       [[], others],
       [['127.0.0.1'], [...names, ...others]],
     ] as const) {
-      const { port } = await startProxy(t, {
+      const { port } = await startProxyOnly(t, {
         servers: [upstream.origin],
         trustedProxies,
         server: { maxHeaderCount: 200 },
@@ -437,7 +437,7 @@ describe('edge cases of HTTP', () => {
     };
     const claim = 'X-Forwarded-Port: 1\r\n';
 
-    const untrusting = await startProxy(t, { servers });
+    const untrusting = await startProxyOnly(t, { servers });
     for (const host of ['h:8080', '192.0.2.1:8080', '[2001:db8::1]:8080']) {
       assert.deepEqual(await portsAt(untrusting, host, claim), ['8080'], host);
     }
@@ -445,7 +445,7 @@ describe('edge cases of HTTP', () => {
       assert.deepEqual(await portsAt(untrusting, host, claim), [], host);
     }
 
-    const trusting = await startProxy(t, { servers, trustedProxies: ['127.0.0.1'] });
+    const trusting = await startProxyOnly(t, { servers, trustedProxies: ['127.0.0.1'] });
     assert.deepEqual(await portsAt(trusting, 'h:8080'), []);
     assert.deepEqual(await portsAt(trusting, 'h:8080', claim), ['1']);
   });
@@ -456,7 +456,7 @@ describe('edge cases of HTTP', () => {
       'GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: 1.1.1.1\r\n' +
       'X-Forwarded-For: 2.2.2.2\r\nX-Forwarded-Proto: https\r\n' +
       'X-Forwarded-Host: outer\r\nForwarded: for=1.1.1.1\r\nX_Forwarded_For: 3.3.3.3\r\n\r\n';
-    const untrusting = await startProxy(t, { servers: [upstream.origin] });
+    const untrusting = await startProxyOnly(t, { servers: [upstream.origin] });
     const replaced = (JSON.parse((await rawRequest(t, untrusting.port, request)).body) as Echoed)
       .rawHeaders;
     assert.deepEqual(values(replaced, 'x-forwarded-for'), ['127.0.0.1']);
@@ -464,7 +464,7 @@ describe('edge cases of HTTP', () => {
     assert.deepEqual(values(replaced, 'x-forwarded-host'), ['h']);
     assert.deepEqual(values(replaced, 'forwarded'), []);
     assert.deepEqual(values(replaced, 'x_forwarded_for'), []);
-    const trusting = await startProxy(t, {
+    const trusting = await startProxyOnly(t, {
       servers: [upstream.origin],
       trustedProxies: ['127.0.0.0/8'],
     });
@@ -488,7 +488,7 @@ describe('edge cases of HTTP', () => {
         );
       })(socket),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const dated = await rawRequest(
       t,
       port,
@@ -508,7 +508,7 @@ describe('edge cases of HTTP', () => {
         'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n3\r\ndef\r\n0\r\n\r\n',
       ),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.0\r\n\r\n');
     const text = await client.closed();
@@ -522,7 +522,7 @@ describe('edge cases of HTTP', () => {
       ['304 Not Modified', 'close'],
     ] as const) {
       const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 ${head}\r\n\r\n`));
-      const { port } = await startProxy(t, { servers: [upstream.origin] });
+      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
       const { fields } = await rawRequest(
         t,
         port,
@@ -536,7 +536,7 @@ describe('edge cases of HTTP', () => {
     const upstream = await startRawUpstream(t, (socket) => {
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\n\r\nall of it'));
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const response = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(response.body, 'all of it');
   });
@@ -545,7 +545,7 @@ describe('edge cases of HTTP', () => {
     const upstream = await startUpstream(t, (req, res) => {
       setTimeout(() => res.end(`<${req.url}>`), req.url === '/1' ? 60 : 0);
     });
-    const { port, events } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send(
       ['/1', '/2', '/3'].map((path) => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`).join(''),
@@ -557,7 +557,7 @@ describe('edge cases of HTTP', () => {
   });
 
   test('CONNECT, lower-case methods, other versions and non-HTTP are rejected', async (t) => {
-    const { port, events } = await startProxy(t, {});
+    const { port, events } = await startProxyOnly(t, {});
     const cases: [string, number, string][] = [
       ['CONNECT h:443 HTTP/1.1\r\nHost: h\r\n\r\n', 501, 'CONNECT h:443'],
       ['post /a?key=k HTTP/1.1\r\nHost: h\r\n\r\n', 501, 'post /a'],
@@ -587,14 +587,14 @@ describe('edge cases of HTTP', () => {
 
   test('OPTIONS * matches routes for any path', {}, async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const response = await rawRequest(t, port, 'OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal((JSON.parse(response.body) as Echoed).url, '*');
   });
 
   test('Max-Forwards is decremented, and at zero Sluice responds itself', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const passed = await rawRequest(
       t,
       port,
@@ -611,7 +611,7 @@ describe('edge cases of HTTP', () => {
 
   test('TRACE is refused if Max-Forwards is zero, and forwarded otherwise', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const trace = (hops: number) =>
       rawRequest(t, port, `TRACE /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: ${hops}\r\n\r\n`);
 
@@ -624,7 +624,7 @@ describe('edge cases of HTTP', () => {
 
   test('GET is forwarded even if Max-Forwards is zero', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const response = await rawRequest(
       t,
       port,
@@ -637,7 +637,7 @@ describe('edge cases of HTTP', () => {
 
   test('a path is forwarded in normalized form, its query unchanged', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const response = await rawRequest(
       t,
       port,
@@ -649,7 +649,7 @@ describe('edge cases of HTTP', () => {
   test('a path whose two spellings select different routes is rejected', async (t) => {
     const upstream = await startUpstream(t, echo);
     const routes = [route({ name: 'admin', match: { path: '/admin/*' } }), route({ name: 'rest' })];
-    const { port, events } = await startProxy(t, { servers: [upstream.origin], routes });
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin], routes });
     const hidden = await rawRequest(t, port, 'GET /admin%2fusers HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(hidden.status, 400);
     assert.equal((JSON.parse(hidden.body) as { code: string }).code, 'ambiguous_path');
@@ -666,7 +666,7 @@ describe('edge cases of HTTP', () => {
         socket.write('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok');
       });
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     const got: string[] = [];
     client.socket.on('data', (chunk) => got.push(chunk.toString('latin1')));

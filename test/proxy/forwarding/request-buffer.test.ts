@@ -13,8 +13,8 @@ import {
   rawRequest,
   values,
 } from '../../support/clients/raw-http.ts';
-import type { GatewayOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { noLimits } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
@@ -26,10 +26,10 @@ const HEAD = 'POST / HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n';
 const EXPECT = 'Expect: 100-continue\r\n';
 const END = '0\r\n\r\n';
 
-async function start(t: TestContext, options: GatewayOptions = {}): Promise<RunningProxy> {
+async function start(t: TestContext, options: ProxyOptions = {}): Promise<RunningProxy> {
   const { origin } = await startUpstream(t, echo);
   const upstream = { requestBufferBytes: MAX_BYTES };
-  return startProxy(t, { servers: [origin], upstream, ...options });
+  return startProxyOnly(t, { servers: [origin], upstream, ...options });
 }
 
 /** Returns a chunked request without its last chunk. */
@@ -84,7 +84,7 @@ test('waits for a slow body', async (t) => {
 
   // Meanwhile, a gateway without the setting stops collecting a body that has begun later.
   const { origin } = await startUpstream(t, (_, response) => response.end());
-  const streaming = await startProxy(t, { servers: [origin] });
+  const streaming = await startProxyOnly(t, { servers: [origin] });
   await rawRequest(t, streaming.port, unfinished('{}'));
 
   client.send(END);
@@ -123,7 +123,7 @@ for (const type of ['application/grpc', 'application/connect+proto']) {
     t.after(() => void server.close());
     const address = server.address();
     assert(typeof address === 'object' && address !== null);
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [`http://127.0.0.1:${address.port}`],
       upstream: { http2: true, requestBufferBytes: 1 },
     });

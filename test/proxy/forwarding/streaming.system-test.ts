@@ -7,7 +7,7 @@ import { request as httpRequest } from 'node:http';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const MIB = 1_048_576;
@@ -63,7 +63,7 @@ test('a body of 128 MiB passes in either direction in constant memory', async (t
     if (req.url === '/length') res.setHeader('content-length', BIG);
     push();
   });
-  const { port, events } = await startProxy(t, { servers: [upstream.origin] });
+  const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
   // The first transfers also load code and allocate the buffers that later ones use again.
   assert.equal(await download(port, '/first', onChunk), SMALL);
   const before = residentBytes();

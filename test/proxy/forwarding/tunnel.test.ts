@@ -9,11 +9,7 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Tunnel } from '../../../src/proxy/forwarding/tunnel.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import {
-  startProxy,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo } from '../../support/stand-ins/upstream.ts';
@@ -65,7 +61,7 @@ function connect(port: number, path: string): Promise<{ socket: WebSocket; messa
 describe('upgrades', { concurrency: true }, () => {
   test('WebSocket messages of all sizes and the close frame pass both ways', async (t) => {
     const origin = await startWebSockets(t);
-    const { port, event } = await startProxy(t, { servers: [origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [origin] });
     const { socket, messages } = await connect(port, '/chat?x=1');
     await eventually('the greeting', () => messages.length === 1);
     assert.equal(String(messages[0]), 'hello /chat?x=1 for 127.0.0.1');
@@ -87,7 +83,7 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('a WebSocket that either side closes is not an error', async (t) => {
     const origin = await startWebSockets(t);
-    const { port, event } = await startProxy(t, { servers: [origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [origin] });
     const ends: ((socket: WebSocket) => void)[] = [
       (socket) => socket.close(),
       (socket) => socket.terminate(),
@@ -108,7 +104,7 @@ describe('upgrades', { concurrency: true }, () => {
   test('the limiter decides before the upgrade', async (t) => {
     let connections = 0;
     const upstream = await startRawUpstream(t, () => connections++);
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       limits: limitSet(async () => DENIED),
     });
@@ -131,7 +127,7 @@ describe('upgrades', { concurrency: true }, () => {
       });
     });
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
-    const { port } = await startProxy(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
     const raw = await RawClient.open(t, port);
     raw.send(`${UPGRADE}early from client`);
     const text = await raw.until((all) => all.includes('echo early from client;'));
@@ -152,7 +148,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end(SWITCHED + last)),
     );
-    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     await raw.until((text) => text.endsWith('x') && text.length > 300_000);
@@ -200,7 +196,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
-    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     await raw.until((text) => text.includes('101'));
@@ -217,7 +213,7 @@ describe('upgrades', { concurrency: true }, () => {
     upstream.server.on('upgrade', (_req, socket) =>
       socket.end('HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno'),
     );
-    const { port, event } = await startProxy(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     const response = parseResponse(await raw.closed());
@@ -227,7 +223,7 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('an upgrade to an upstream that is down gets a 502', async (t) => {
-    const { port } = await startProxy(t, {});
+    const { port } = await startProxyOnly(t, {});
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     assert.equal(parseResponse(await raw.closed()).status, 502);
@@ -235,7 +231,7 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('an upgrade to h2c or TLS, or with a body, is a normal request', async (t) => {
     const upstream = await startUpstream(t, echo);
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const h2c = await rawRequest(
       t,
       port,
@@ -268,7 +264,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end(`${SWITCHED}done`)),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const client = await RawClient.open(t, port);
     client.send(`${UPGRADE.replace('GET', 'POST').slice(0, -2)}${withLength('')}`);
     const { status, body } = parseResponse(await client.closed());
@@ -293,7 +289,7 @@ describe('upgrades', { concurrency: true }, () => {
       });
       // No timer runs, so the pool closes no idle connection.
       const clock = { ...manualMonotonicClock().clock, after: NEVER, every: NEVER };
-      const { port } = await startProxy(t, { servers: [upstream.origin], clock });
+      const { port } = await startProxyOnly(t, { servers: [upstream.origin], clock });
       const client = await RawClient.open(t, port);
       client.send(UPGRADE.replace('GET', method));
       await eventually('the end of the upstream connection', () => ending !== undefined);
@@ -305,7 +301,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     assert.equal((await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 502);
   });
 
@@ -323,7 +319,7 @@ describe('upgrades', { concurrency: true }, () => {
         push();
       }),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.socket.pause();
     raw.send(UPGRADE);
@@ -350,7 +346,7 @@ describe('upgrades', { concurrency: true }, () => {
         }),
       );
       const closed: string[] = [];
-      const { port } = await startProxy(t, {
+      const { port } = await startProxyOnly(t, {
         servers: [upstream.origin],
         // Without ticks, only received bytes cause a check.
         clock: { ...manualMonotonicClock().clock, every: NEVER },
@@ -379,7 +375,7 @@ describe('upgrades', { concurrency: true }, () => {
     );
     let heldTasks: (() => void)[] | undefined;
     const closed: string[] = [];
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       clock: {
         ...manualMonotonicClock().clock,
@@ -417,7 +413,7 @@ describe('upgrades', { concurrency: true }, () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       server: { streamIdleTimeoutMs: 150 },
     });

@@ -19,8 +19,8 @@ import { formatRequest, request } from '../../support/clients/http.ts';
 import { destroySession, openSession } from '../../support/clients/node-http2.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -148,7 +148,7 @@ async function leaveStream(setup: Setup, isCompressed = false) {
 }
 
 /** Starts a gateway whose upstream never answers, so that each client that leaves begins a wait. */
-async function startWaiting(t: TestContext, options: GatewayOptions) {
+async function startWaiting(t: TestContext, options: ProxyOptions) {
   const meter: Meter = {
     body: undefined,
     awaitsUsage: true,
@@ -160,7 +160,7 @@ async function startWaiting(t: TestContext, options: GatewayOptions) {
   };
   let received = 0;
   const { origin } = await startUpstream(t, () => received++);
-  const running = await startProxy(t, {
+  const running = await startProxyOnly(t, {
     servers: [origin],
     upstream: { usageTimeoutMs: 600_000 },
     limits: limitSet(() => ({ ...UNLIMITED, charges: { meter, settle: () => {} } })),

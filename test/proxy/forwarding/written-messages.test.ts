@@ -25,7 +25,7 @@ import {
   RawHttp2Client,
 } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { route, startProxy } from '../../support/instances/proxy.ts';
+import { route, startProxyOnly } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -221,7 +221,7 @@ async function checkRequests(
     ...plain,
     body: { paths: ['user'], keyAndConditionPaths: [], isRequired: false },
   };
-  const { port, events } = await startProxy(t, {
+  const { port, events } = await startProxyOnly(t, {
     servers: [oracle.origin],
     upstream: { http2: upstreamVersion === 'HTTP/2', maxConnections: 1 },
     routes: [
@@ -385,7 +385,7 @@ async function checkResponses(
     void respond(response, pending.pop() ?? assert.fail('a request that the client did not send'));
   });
   const charges = { settle: () => {}, meter: METER_WITH_EMPTY_REST };
-  const { port } = await startProxy(t, {
+  const { port } = await startProxyOnly(t, {
     servers: [upstream.origin],
     upstream: { http2: upstreamVersion === 'HTTP/2' },
     limits: limitSet(() => ({ ...UNLIMITED, charges })),

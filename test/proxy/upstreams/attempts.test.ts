@@ -8,7 +8,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import {
   respondWith,
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
@@ -28,7 +28,7 @@ const DEAD = 'http://127.0.0.1:9';
 
 describe('upstream failures', () => {
   test('an upstream that is down causes a 502, as problem+json without internals', async (t) => {
-    const { port, event } = await startProxy(t, { servers: [DEAD] });
+    const { port, event } = await startProxyOnly(t, { servers: [DEAD] });
     const response = await rawRequest(t, port, GET);
     assert.equal(response.status, 502);
     assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
@@ -42,7 +42,7 @@ describe('upstream failures', () => {
 
   test('an upstream that is too slow causes a 504, and its connection is closed', async (t) => {
     const upstream = await startRawUpstream(t, (socket) => void socket.resume());
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       upstream: { timeoutMs: 100 },
     });
@@ -57,7 +57,7 @@ describe('upstream failures', () => {
       req.resume();
       req.on('end', () => res.end('done'));
     });
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       upstream: { timeoutMs: 600 },
     });
@@ -81,7 +81,7 @@ describe('upstream failures', () => {
       const upstream = await startRawUpstream(t, (socket) =>
         socket.once('data', () => socket.write(answer)),
       );
-      const { port, event } = await startProxy(t, { servers: [upstream.origin] });
+      const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
       const raw = await RawClient.open(t, port);
       raw.send(GET);
       await raw.until((text) => text.includes('half'));
@@ -102,7 +102,7 @@ describe('upstream failures', () => {
         socket.write('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n'),
       ),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send('GET / HTTP/1.0\r\n\r\n');
     await raw.until((text) => text.includes('half'));
@@ -116,7 +116,7 @@ describe('upstream failures', () => {
     const upstream = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf')),
     );
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       upstream: { bodyTimeoutMs: 100 },
     });
@@ -129,7 +129,7 @@ describe('upstream failures', () => {
   test('if the first server is down, requests with any method go to another one', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('alive'));
     let retries = 0;
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [DEAD, upstream.origin],
       telemetry: { upstreamRetry: () => void retries++ },
     });
@@ -145,7 +145,7 @@ describe('upstream failures', () => {
     t.after(() => server.close().closeAllConnections());
     // As with a Kubernetes Service, the second connection reaches a server and the first does not.
     const upstreamRetry = (): void => void server.listen(serverPort, '127.0.0.1');
-    const { port } = await startProxy(t, { servers: [origin], telemetry: { upstreamRetry } });
+    const { port } = await startProxyOnly(t, { servers: [origin], telemetry: { upstreamRetry } });
     assert.equal((await rawRequest(t, port, POST)).body, 'alive');
   });
 
@@ -159,7 +159,7 @@ describe('upstream failures', () => {
     ] as const) {
       let retries = 0;
       const telemetry = { upstreamRetry: () => void retries++ };
-      const { port } = await startProxy(t, { servers: [server], upstream, telemetry });
+      const { port } = await startProxyOnly(t, { servers: [server], upstream, telemetry });
       assert.equal((await rawRequest(t, port, POST)).status, 502);
       assert.equal(retries, expected);
     }
@@ -173,7 +173,7 @@ describe('upstream failures', () => {
       });
       req.on('end', () => res.end(String(size)));
     });
-    const { port } = await startProxy(t, { servers: [DEAD, upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [DEAD, upstream.origin] });
     const bigHead = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n';
     const big = bigHead + 'x'.repeat(100_000);
     for (let i = 0; i < 2; i++) assert.equal((await rawRequest(t, port, big)).body, '100000');
@@ -193,7 +193,7 @@ describe('upstream failures', () => {
         socket.destroy();
       }),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin, other.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin, other.origin] });
     assert.equal((await rawRequest(t, port, POST)).status, 502);
     assert.equal(seen, 1, 'the POST was sent once');
     assert.equal((await rawRequest(t, port, POST.replace('POST', 'PATCH'))).status, 502);
@@ -218,7 +218,7 @@ describe('upstream failures', () => {
           else socket.destroy();
         });
       });
-      const { port } = await startProxy(t, {
+      const { port } = await startProxyOnly(t, {
         servers: [upstream.origin],
         upstream: { retries: 0 },
       });
@@ -242,7 +242,7 @@ describe('upstream failures', () => {
         isClosed = true;
       });
     });
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       clock: { ...manualMonotonicClock().clock, every },
     });
@@ -260,7 +260,7 @@ describe('upstream failures', () => {
         socket.end('HTTP/1.1 200 OK\r\nContent-Le');
       }),
     );
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin, DEAD],
       upstream: { retries: 3 },
     });
@@ -284,7 +284,7 @@ describe('upstream failures', () => {
     const clock = systemClockWith({
       monotonic: () => systemClock.monotonic() + skippedMs,
     });
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       clock,
       // Otherwise, connections that are opened right after the clock has skipped an hour count as
       // idle for that long.
@@ -314,7 +314,7 @@ describe('upstream failures', () => {
       const listener = (socket: Socket): void => void socket.once('data', () => refuse(socket));
       const upstreams = [await startRawUpstream(t, listener), await startRawUpstream(t, listener)];
       const ejected: string[] = [];
-      const { port } = await startProxy(t, {
+      const { port } = await startProxyOnly(t, {
         servers: upstreams.map(({ origin }) => origin),
         upstream: { ejectAfter: 1, timeoutMs },
         telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
@@ -331,7 +331,7 @@ describe('upstream failures', () => {
   test('a server to which an upgrade cannot connect is ejected', async (t) => {
     const steady = await startUpstream(t, (_req, res) => res.end('steady'));
     const ejected: string[] = [];
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [DEAD, steady.origin],
       upstream: { ejectAfter: 1 },
       telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
@@ -348,7 +348,7 @@ describe('upstream failures', () => {
         socket.end('nonsense\r\n\r\n');
       }),
     );
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       upstream: { ejectAfter: 1 },
     });
@@ -366,7 +366,7 @@ describe('upstream failures', () => {
           socket.write(`HTTP/1.1 401 Unauthorized\r\n${head}\r\n\r\nno`, () => socket.destroy());
         });
       });
-      const { port } = await startProxy(t, { servers: [upstream.origin] });
+      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
       const upload = async (): Promise<string> => {
         const raw = await RawClient.open(t, port);
         raw.send(
@@ -389,7 +389,7 @@ describe('upstream failures', () => {
         socket.write('HTTP/1.1 413 Too Large\r\nContent-Length: 3\r\nConnection: close\r\n\r\nbig'),
       ),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const raw = await RawClient.open(t, port);
     raw.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000\r\n\r\n${'x'.repeat(50_000)}`);
     const response = parseResponse(await raw.until((text) => text.endsWith('big')));
@@ -403,7 +403,7 @@ describe('upstream failures', () => {
       t,
       respondWith(`${KEPT}Content-Length: 2\r\n\r\nok${KEPT}Content-Length: 6\r\n\r\npoison`),
     );
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     for (let i = 0; i < 3; i++) {
       assert.equal((await rawRequest(t, port, GET)).body, 'ok');
       await eventually('the connection to be closed', () => upstream.sockets.size === 0);
@@ -420,7 +420,7 @@ describe('upstream failures', () => {
         t,
         respondWith(`${KEPT.replace('200 OK', head)}\r\n`),
       );
-      const { port } = await startProxy(t, { servers: [upstream.origin] });
+      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
       assert.equal((await rawRequest(t, port, GET)).status, Number(head.slice(0, 3)));
       await eventually(
         `the connection to be closed after ${head}`,
@@ -431,7 +431,7 @@ describe('upstream failures', () => {
 
   test('data on an idle connection does not become the next response', async (t) => {
     const upstream = await startRawUpstream(t, respondWith(`${KEPT}Content-Length: 2\r\n\r\nok`));
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     await rawRequest(t, port, GET);
     for (const socket of upstream.sockets) socket.write(`${KEPT}Content-Length: 6\r\n\r\npoison`);
     await eventually('the connection to be dropped', () => upstream.sockets.size === 0);
@@ -445,7 +445,7 @@ describe('upstream failures', () => {
       req.resume();
       res.end('ok');
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     for (let i = 0; i < 5; i++) await rawRequest(t, port, i % 2 === 0 ? GET : POST);
     assert.equal(ports.size, 1);
   });
@@ -460,7 +460,7 @@ describe('upstream failures', () => {
         res.end('ok');
       }, 20);
     });
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [upstream.origin],
       upstream: { maxConnections: 2 },
     });

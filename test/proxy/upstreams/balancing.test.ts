@@ -11,10 +11,10 @@ import type { UpstreamConfig } from '../../../src/config/config.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
 import {
   SERVER,
-  startProxy,
+  startProxyOnly,
   startUpstream,
   UPSTREAM,
 } from '../../support/instances/proxy.ts';
@@ -33,7 +33,7 @@ async function startNamed(t: TestContext, names: string, upstream: Partial<Upstr
     Array.from(names, (name) => startUpstream(t, (_req, res) => void res.end(name))),
   );
   const origins = servers.map(({ origin }) => origin);
-  const { gateway, port, snapshot } = await startProxy(t, { servers: origins, upstream });
+  const { gateway, port, snapshot } = await startProxyOnly(t, { servers: origins, upstream });
   const send = async (fields = ''): Promise<string> =>
     (await rawRequest(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`)).body;
   return { gateway, snapshot, origins, send };
@@ -64,7 +64,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
    * Starts a gateway with two servers that respond with their names. The test answers the requests
    * for `/held` itself.
    */
-  async function startHolding(t: TestContext, options: GatewayOptions) {
+  async function startHolding(t: TestContext, options: ProxyOptions) {
     const held: { name: string; response: ServerResponse }[] = [];
     const servers = await Promise.all(
       ['a', 'b'].map((name) =>
@@ -79,7 +79,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
       servers: servers.map(({ origin }) => origin),
       trustedProxies: ['127.0.0.1'],
     };
-    const { gateway, port, snapshot } = await startProxy(t, settings);
+    const { gateway, port, snapshot } = await startProxyOnly(t, settings);
     const reload = (upstream: Partial<UpstreamConfig>): void =>
       gateway.apply(snapshot({ ...settings, upstream }));
 
@@ -173,7 +173,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
       socket.destroy();
     });
     const healthy = await startUpstream(t, (_request, response) => void response.end());
-    const { port } = await startProxy(t, {
+    const { port } = await startProxyOnly(t, {
       servers: [failing.origin, healthy.origin],
       // With these weights, the round robin alone would send a retry to the failing server again.
       upstream: { maxConnections: 8, weights: [9, 1], ejectAfter: 3 },

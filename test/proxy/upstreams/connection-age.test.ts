@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
-import { startProxy, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -20,7 +20,7 @@ test('an HTTP/1.1 connection is closed after the request in which it gets too ol
     ports.push(req.socket.remotePort);
     res.end();
   });
-  const { port } = await startProxy(t, { servers: [upstream.origin], clock });
+  const { port } = await startProxyOnly(t, { servers: [upstream.origin], clock });
   for (const ms of [0, 47_000, 25_000, 0]) {
     skip(ms);
     assert.equal((await rawRequest(t, port, REQUEST)).status, 200);
@@ -52,7 +52,7 @@ test('an HTTP/2 connection with a long stream is replaced, but not without limit
     },
   });
   t.after(() => server.forceShutdown());
-  const gateway = await startProxy(t, {
+  const gateway = await startProxyOnly(t, {
     servers: [`http://127.0.0.1:${port}`],
     upstream: { http2: true },
     clock,

@@ -6,13 +6,13 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { RawResponse } from '../../support/clients/raw-http.ts';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import { startProxy, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
 
 /** Clients are identified by the address that a trusted proxy forwards. */
-const PROXY: GatewayOptions = {
+const PROXY: ProxyOptions = {
   trustedProxies: ['127.0.0.1'],
   upstream: { maxConnections: 8, connectTimeoutMs: 300 },
 };
@@ -47,7 +47,7 @@ describe('connections to a server', { concurrency: true }, () => {
       if (req.url === '/') res.end('ok');
       else res.write(`stream ${++streams}`);
     });
-    const { port } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.origin] });
     const greedy = await open(t, port, request(GREEDY, '/stream'));
     await eventually('the streams', () => streams === 5);
     await assertServed(t, port, OTHER);
@@ -70,7 +70,7 @@ describe('connections to a server', { concurrency: true }, () => {
         );
       }),
     );
-    const { port } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.origin] });
     const greedy = await open(
       t,
       port,
@@ -90,7 +90,7 @@ describe('connections to a server', { concurrency: true }, () => {
 
   test('are not used while a small request body is still being received', async (t) => {
     const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, gateway } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
+    const { port, gateway } = await startProxyOnly(t, { ...PROXY, servers: [upstream.origin] });
     await open(t, port, upload(GREEDY, 'Content-Length: 65536', 'x'));
     await eventually('the uploads', () => gateway.inFlight === 20);
     assert.equal(upstream.sockets.size, 0);
@@ -102,7 +102,7 @@ describe('connections to a server', { concurrency: true }, () => {
     const upstream = await startUpstream(t, (req, res) => {
       if (req.method === 'GET') res.end('ok');
     });
-    const { port } = await startProxy(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.origin] });
     await open(t, port, upload(GREEDY, 'Transfer-Encoding: chunked', '1\r\nx\r\n'));
     await eventually('the uploads', () => upstream.sockets.size === 5);
     await assertServed(t, port, OTHER);
@@ -118,7 +118,7 @@ describe('connections to a server', { concurrency: true }, () => {
         res.writeHead(401, { 'WWW-Authenticate': 'NTLM' });
       res.end(user ?? 'unknown');
     });
-    const { port } = await startProxy(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
     const [alice, bob] = [await RawClient.open(t, port), await RawClient.open(t, port)];
     const ask = async (client: RawClient, message = ''): Promise<string> => {
       const before = client.text.length;
@@ -142,7 +142,7 @@ describe('connections to a server', { concurrency: true }, () => {
       seen.push(String(req.headers['x-forwarded-for']).split(',')[0] ?? '');
       held.push(res);
     });
-    const { port, gateway, events } = await startProxy(t, {
+    const { port, gateway, events } = await startProxyOnly(t, {
       ...PROXY,
       servers: [upstream.origin],
       upstream: { maxConnections: 1, connectTimeoutMs: 5_000 },
@@ -163,7 +163,7 @@ describe('connections to a server', { concurrency: true }, () => {
 
   test('have a queue in which requests wait for no longer than connectTimeout', async (t) => {
     const upstream = await startUpstream(t, () => {});
-    const { port, event } = await startProxy(t, {
+    const { port, event } = await startProxyOnly(t, {
       servers: [upstream.origin],
       upstream: { maxConnections: 1, connectTimeoutMs: 100 },
     });

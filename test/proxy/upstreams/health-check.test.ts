@@ -10,8 +10,8 @@ import type { Logger } from '../../../src/base/logger.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { resetStream } from '../../support/clients/node-http2.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import { startProxy, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 
@@ -62,13 +62,13 @@ async function startHttp2Server(
 const unavailable = (res: ServerResponse): void => void res.writeHead(503).end();
 const hangUp = (res: ServerResponse): void => void res.destroy();
 
-async function start(t: TestContext, options: GatewayOptions) {
+async function start(t: TestContext, options: ProxyOptions) {
   const lines: string[] = [];
   const log = (level: string) => (fields: object, text: string) =>
     void lines.push(`${level} ${text}: ${JSON.stringify(fields)}`);
   const logger: Logger = { ...silentLogger, info: log('info'), warn: log('warn') };
   const upstream = { healthCheck: CHECK, ...options.upstream };
-  const running = await startProxy(t, { logger, ...options, upstream });
+  const running = await startProxyOnly(t, { logger, ...options, upstream });
   const isUnhealthy = (index = 0): boolean | undefined =>
     running.gateway.upstreams()[0]?.servers[index]?.isUnhealthy;
   const names = async (count: number): Promise<string> => {
@@ -87,7 +87,7 @@ async function start(t: TestContext, options: GatewayOptions) {
 }
 
 /** Starts two servers that fail their checks, and an upstream that ejects after three failures. */
-async function startWithFailingChecks(t: TestContext, more: GatewayOptions['upstream'] = {}) {
+async function startWithFailingChecks(t: TestContext, more: ProxyOptions['upstream'] = {}) {
   const [a, b] = [await startServer(t, 'a'), await startServer(t, 'b')];
   a.check = unavailable;
   b.check = unavailable;

@@ -28,7 +28,7 @@ import {
   PREFACE,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** In random responses: the path of the request, without the slash. */
@@ -305,7 +305,7 @@ export async function fuzzHttp1(t: TestContext, parameters: fc.Parameters<unknow
       else timer = setTimeout(() => socket.end(), 3);
     });
   });
-  const { port, gateway } = await startProxy(t, { servers: [origin] });
+  const { port, gateway } = await startProxyOnly(t, { servers: [origin] });
   const send = clientOf(t, port);
   const method = fc.constantFrom('GET', 'GET', 'GET', 'HEAD', 'DELETE');
   const exchange = fc.record({ script, method, isHttp2: fc.boolean() });
@@ -536,7 +536,10 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
       (paths) => void respond(socket, paths),
     );
   });
-  const { port, gateway } = await startProxy(t, { servers: [origin], upstream: { http2: true } });
+  const { port, gateway } = await startProxyOnly(t, {
+    servers: [origin],
+    upstream: { http2: true },
+  });
   const send = clientOf(t, port);
   const property = fc.asyncProperty(conversation, fc.boolean(), async (next, isHttp2) => {
     current = next;
@@ -631,8 +634,8 @@ export async function fuzzFloods(
     });
   });
   const gateways = {
-    http1: await startProxy(t, { servers: [origin] }),
-    http2: await startProxy(t, { servers: [origin], upstream: { http2: true } }),
+    http1: await startProxyOnly(t, { servers: [origin] }),
+    http2: await startProxyOnly(t, { servers: [origin], upstream: { http2: true } }),
   };
   const property = fc.asyncProperty(
     flood,

@@ -12,7 +12,7 @@ import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import {
   route,
-  startProxy,
+  startProxyOnly,
   startUpstream,
   UPSTREAM,
 } from '../../support/instances/proxy.ts';
@@ -54,7 +54,7 @@ async function startSite(t: TestContext) {
   const atStart = metrics.totals();
   const events: RequestEvent[] = [];
   const options = { servers: [origin], routes: [route({ limits })] };
-  const { gateway, port, snapshot } = await startProxy(t, {
+  const { gateway, port, snapshot } = await startProxyOnly(t, {
     ...options,
     clock,
     telemetry: {

@@ -6,8 +6,8 @@ import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
-import { startProxy, startRawUpstream } from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -20,7 +20,7 @@ const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n';
  * Starts a gateway whose time stands still, before a server. Unless `keepsAlive` is set, the server
  * closes a connection at the worst moment: when its second request arrives.
  */
-async function start(t: TestContext, options: GatewayOptions['upstream'] = {}) {
+async function start(t: TestContext, options: ProxyOptions['upstream'] = {}) {
   const server = { keepsAlive: false, connections: 0, posts: 0 };
   const upstream = await startRawUpstream(t, (socket: Socket) => {
     server.connections++;
@@ -42,7 +42,7 @@ async function start(t: TestContext, options: GatewayOptions['upstream'] = {}) {
   };
   const { clock, skip } = manualMonotonicClock();
   const messages: unknown[] = [];
-  const { port } = await startProxy(t, {
+  const { port } = await startProxyOnly(t, {
     servers: [upstream.origin],
     upstream: options,
     clock: { ...clock, every },

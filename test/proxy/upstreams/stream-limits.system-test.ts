@@ -10,10 +10,10 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { fitServerToOpenFiles } from '../../../src/runtime/max-open-files.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
 import {
   SERVER,
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
@@ -27,7 +27,7 @@ const WEBSOCKET = { name: 'WebSockets', line: 'GET /socket', fields: UPGRADE, st
 const EVENT_STREAM = { name: 'event streams', line: 'GET /events', fields: '', status: 200 };
 
 /** Starts a gateway whose clients are behind a trusted proxy, without `maxConnections`. */
-async function startProxied(t: TestContext, origin: string, options: GatewayOptions) {
+async function startProxied(t: TestContext, origin: string, options: ProxyOptions) {
   const warnings: object[] = [];
   const settings = {
     ...options,
@@ -36,7 +36,7 @@ async function startProxied(t: TestContext, origin: string, options: GatewayOpti
     upstream: { connectTimeoutMs: 200, ...options.upstream },
     logger: { ...silentLogger, warn: (fields: object) => void warnings.push(fields) },
   };
-  const running = await startProxy(t, settings);
+  const running = await startProxyOnly(t, settings);
 
   /** Sends a request of the client with this number, and waits for the header of the response. */
   const ask = async ({ line, fields }: typeof PAGE, client: number) => {
@@ -49,7 +49,7 @@ async function startProxied(t: TestContext, origin: string, options: GatewayOpti
 }
 
 /** Starts a gateway and an application with pages, WebSockets and event streams. */
-async function start(t: TestContext, options: GatewayOptions) {
+async function start(t: TestContext, options: ProxyOptions) {
   const eventStreams: ServerResponse[] = [];
   const upstream = await startUpstream(t, ({ url }, response) => {
     if (url === '/') response.end('ok');

@@ -4,10 +4,10 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { UpstreamError } from '../../../src/base/vocabulary/telemetry.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
-import type { GatewayOptions } from '../../support/instances/proxy.ts';
+import type { ProxyOptions } from '../../support/instances/proxy.ts';
 import {
   respondWith,
-  startProxy,
+  startProxyOnly,
   startRawUpstream,
   startUpstream,
 } from '../../support/instances/proxy.ts';
@@ -18,10 +18,10 @@ const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 /** The recorded reason why one request failed. The response does not contain it. */
 async function errorOf(
   t: TestContext,
-  options: GatewayOptions,
+  options: ProxyOptions,
   status = 502,
 ): Promise<UpstreamError> {
-  const { port, event } = await startProxy(t, options);
+  const { port, event } = await startProxyOnly(t, options);
   const response = await rawRequest(t, port, GET);
   assert.equal(response.status, status);
   const { upstreamError } = await event(0);
@@ -65,7 +65,7 @@ describe('a failed request is logged with cause, server and hint', () => {
   test('no free connection', async (t) => {
     const { origin, sockets } = await startRawUpstream(t, (socket) => void socket.resume());
     const upstream = { maxConnections: 1, connectTimeoutMs: 100 };
-    const { port, event } = await startProxy(t, { servers: [origin], upstream });
+    const { port, event } = await startProxyOnly(t, { servers: [origin], upstream });
     (await RawClient.open(t, port)).send(GET);
     await eventually('the first request to take the connection', () => sockets.size === 1);
     assert.equal((await rawRequest(t, port, GET)).status, 503);
@@ -130,7 +130,7 @@ describe('a failed request is logged with cause, server and hint', () => {
     const { origin } = await startRawUpstream(t, (socket) =>
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf')),
     );
-    const { port, event } = await startProxy(t, { servers: [origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [origin] });
     const client = await RawClient.open(t, port);
     client.send(GET);
     await client.closed();
@@ -143,7 +143,7 @@ describe('a failed request is logged with cause, server and hint', () => {
 
   test('nothing is logged if another server has responded', async (t) => {
     const { origin } = await startUpstream(t, (_req, res) => res.end());
-    const { port, event } = await startProxy(t, { servers: ['http://127.0.0.1:9', origin] });
+    const { port, event } = await startProxyOnly(t, { servers: ['http://127.0.0.1:9', origin] });
     for (const index of [0, 1]) {
       assert.equal((await rawRequest(t, port, GET)).status, 200);
       assert.equal((await event(index)).upstreamError, undefined);

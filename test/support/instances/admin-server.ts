@@ -96,7 +96,7 @@ export interface AdminOptions extends Partial<Omit<AllAdminDeps, 'keys'>> {
   readonly tokens?: Readonly<Record<string, string>>;
 }
 
-export async function startAdmin({
+export async function startAdminOnly({
   host = LOOPBACK.host,
   token,
   tokens = {},

@@ -1,4 +1,7 @@
-/** Real proxies, upstreams and clients on real sockets. */
+/**
+ * Runs only the proxy, without a configuration file, an admin port or real limits. For a whole
+ * instance, use `startInProcess`.
+ */
 import assert from 'node:assert/strict';
 import type { RequestListener, Server } from 'node:http';
 import { createServer } from 'node:http';
@@ -72,7 +75,7 @@ export function route(
   };
 }
 
-export interface GatewayOptions {
+export interface ProxyOptions {
   /** A port from `freePort`, for a test that needs the port to stay closed after a drain. */
   port?: number;
   servers?: readonly string[];
@@ -94,12 +97,12 @@ export interface RunningProxy {
   readonly gateway: Gateway;
   readonly port: number;
   readonly events: RequestEvent[];
-  snapshot(change: GatewayOptions): ProxySnapshot;
+  snapshot(change: ProxyOptions): ProxySnapshot;
   /** The next event, or an earlier one by its number. */
   event(index: number): Promise<RequestEvent>;
 }
 
-export function snapshotOf(options: GatewayOptions): ProxySnapshot {
+export function snapshotOf(options: ProxyOptions): ProxySnapshot {
   return {
     routes: options.routes ?? [
       route(options.limits === undefined ? {} : { limits: options.limits }),
@@ -119,7 +122,7 @@ export function snapshotOf(options: GatewayOptions): ProxySnapshot {
 }
 
 /** A proxy on a free port. It is drained when the test ends. */
-export async function startProxy(t: TestContext, options: GatewayOptions): Promise<RunningProxy> {
+export async function startProxyOnly(t: TestContext, options: ProxyOptions): Promise<RunningProxy> {
   const events: RequestEvent[] = [];
   const gateway = new Gateway({
     clock: options.clock ?? systemClock,

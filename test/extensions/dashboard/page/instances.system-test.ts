@@ -10,7 +10,7 @@ import type { PeersStatus } from '../../../../src/extensions/peers/peers-status.
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import type { AdminOptions } from '../../../support/instances/admin-server.ts';
-import { LIMIT, startAdmin } from '../../../support/instances/admin-server.ts';
+import { LIMIT, startAdminOnly } from '../../../support/instances/admin-server.ts';
 import { startPeerFleet, TOKEN } from '../../../support/instances/peer-fleet.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -87,7 +87,7 @@ function startRedisFleet(
     );
     return { ...addUpTops(found, missing(limit)), sampledFrom };
   };
-  return startAdmin({
+  return startAdminOnly({
     store: () => ({ kind: 'single', keyPrefix: 'shop', instances: registered }),
     fleetTop: { collect },
     ...options,
@@ -102,7 +102,7 @@ describe('the table of instances', () => {
   after(() => browser.close());
 
   it('shows states, leaders and losses', async () => {
-    await using running = await startAdmin({ peers: () => report(7) });
+    await using running = await startAdminOnly({ peers: () => report(7) });
     await using watched = await openPage(browser, `http://127.0.0.1:${running.port}/#/fleet`);
     const { page, errors } = watched;
     await page.waitForSelector('#peers table');
@@ -221,7 +221,7 @@ describe('the table of instances', () => {
   }
 
   it('stays readable with very many instances', async () => {
-    await using running = await startAdmin({ peers: () => report(1_000) });
+    await using running = await startAdminOnly({ peers: () => report(1_000) });
     await using watched = await openPage(browser, `http://127.0.0.1:${running.port}/#/fleet`, {
       viewport: { width: 360, height: 800 },
     });

@@ -5,7 +5,7 @@ import type { Browser, Page } from 'playwright-core';
 import { Metrics } from '../../../../src/telemetry/metrics/metrics.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { startAdmin } from '../../../support/instances/admin-server.ts';
+import { startAdminOnly } from '../../../support/instances/admin-server.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
 import { startAsChildProcess } from '../../../support/instances/gateway-process.ts';
 import { metric } from '../../../support/instances/metrics.ts';
@@ -150,7 +150,7 @@ describe('the shards on the dashboard', () => {
   it('names an overload after an unreachable shard, and before a slow one', async (t) => {
     const metrics = new Metrics({ version: '0.0.0' });
     t.after(() => metrics.close());
-    await using admin = await startAdmin({
+    await using admin = await startAdminOnly({
       metrics,
       store: () => ({ kind: 'cluster', keyPrefix: 'shop', instances: 3 }),
     });
@@ -174,7 +174,7 @@ describe('the shards on the dashboard', () => {
   it('warns of one slow shard, but not of a few slow calls', async (t) => {
     const metrics = new Metrics({ version: '0.0.0' });
     t.after(() => metrics.close());
-    await using admin = await startAdmin({
+    await using admin = await startAdminOnly({
       metrics,
       store: () => ({ kind: 'cluster', keyPrefix: 'shop', instances: 1 }),
     });

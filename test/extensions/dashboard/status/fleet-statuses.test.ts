@@ -13,7 +13,7 @@ import { addUpTops } from '../../../../src/extensions/dashboard/top-keys/fleet-t
 import { ALL_LIMITS, TopKeys } from '../../../../src/extensions/dashboard/top-keys/top-keys.ts';
 import { readTop, writeTop } from '../../../../src/extensions/dashboard/top-keys/top-messages.ts';
 import type { AdminOptions } from '../../../support/instances/admin-server.ts';
-import { startAdmin } from '../../../support/instances/admin-server.ts';
+import { startAdminOnly } from '../../../support/instances/admin-server.ts';
 
 const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);
 const HEALTHY: InstanceStatus = {
@@ -28,7 +28,7 @@ const HEALTHY: InstanceStatus = {
 };
 
 async function snapshotOf(options: AdminOptions): Promise<Snapshot> {
-  await using admin = await startAdmin(options);
+  await using admin = await startAdminOnly(options);
   return (await admin.call({ path: '/v1/snapshot' })).json() as Snapshot;
 }
 

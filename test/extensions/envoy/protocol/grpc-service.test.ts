@@ -28,7 +28,7 @@ import {
 } from '../../../support/clients/raw-http2.ts';
 import type { KeyPair } from '../../../support/inputs/certificates.ts';
 import { createCertificates } from '../../../support/inputs/certificates.ts';
-import { startProxy } from '../../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../../support/instances/proxy.ts';
 import { withoutLinux } from '../../../support/machine/machine.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../../support/time/manual-monotonic-clock.ts';
@@ -43,7 +43,7 @@ interface Setup {
 }
 
 async function start(t: TestContext, { method, endpoints = {}, tls }: Setup): Promise<number> {
-  const { gateway } = await startProxy(t, {});
+  const { gateway } = await startProxyOnly(t, {});
   const methods = new Map([
     [PATH, method ?? ((message) => message.toString('latin1').toUpperCase())],
   ]);
@@ -182,7 +182,7 @@ describe('a gRPC service', { concurrency: true }, () => {
 
   test('keeps idle connections, unlike the proxy', async (t) => {
     const { clock, skip } = manualMonotonicClock();
-    const { gateway, port } = await startProxy(t, {
+    const { gateway, port } = await startProxyOnly(t, {
       clock,
       routes: [],
       server: { keepAliveTimeoutMs: 100 },
