@@ -4,15 +4,16 @@ import { test } from 'node:test';
 import { silentLogger } from '../../src/base/logger.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { IssuerKeys } from '../../src/customers/issuer-keys.ts';
-import { startUpstream } from '../support/instances/proxy.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 /** Downloads keys from a server with this response, and returns the reasons in the warnings. */
 async function reasonsFor(t: TestContext, status: number, location?: string): Promise<unknown[]> {
-  const server = await startUpstream(t, (_request, response) => {
+  const server = await startUpstream((_request, response) => {
     response.writeHead(status, location === undefined ? {} : { location }).end();
   });
+  t.after(() => server.close());
   const reasons: unknown[] = [];
-  const keys = new IssuerKeys(`${server.origin}/jwks.json`, new VirtualClock(), {
+  const keys = new IssuerKeys(`${server.url}/jwks.json`, new VirtualClock(), {
     ...silentLogger,
     warn: (fields) => void reasons.push('reason' in fields && fields.reason),
   });

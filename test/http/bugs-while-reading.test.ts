@@ -6,8 +6,8 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { OpenConnection } from '../../src/overload/connection-limits.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { get, RawHttp2Client } from '../support/clients/raw-http2.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
@@ -33,8 +33,8 @@ for (const [version, sendRequest] of Object.entries(CLIENTS)) {
   test(`a bug while reading ${version} closes the connection and logs the stack`, async (t) => {
     const logged: Record<string, unknown>[] = [];
     const logger = { ...silentLogger, error: (fields: object) => void logged.push({ ...fields }) };
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], logger });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], logger });
     // Both versions call this method when they have read the header of a request.
     t.mock.method(OpenConnection.prototype, 'begin', brokenStep, { times: 1 });
 

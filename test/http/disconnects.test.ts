@@ -6,8 +6,9 @@ import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
-import { startProxyOnly, startRawUpstream, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';
 
@@ -43,8 +44,8 @@ describe('during a request', { concurrency: true }, () => {
   });
 
   test('up to 64 KiB of pipelined requests get responses', async (t) => {
-    const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream((_req, res) => res.end('ok'));
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(GET.repeat(1_000));
     await eventually('all responses', () => events.length === 1_000);
@@ -82,8 +83,8 @@ describe('an upload behind a complete response that is still being flushed', () 
   );
 
   test('is not refused as pipelining', async (t) => {
-    const upstream = await startUpstream(t, async (req, res) => res.end(await text(req)));
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+    await using upstream = await startUpstream(async (req, res) => res.end(await text(req)));
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url], limits });
     const raw = await RawClient.open(t, port);
     raw.socket.once('data', () => raw.send(UPLOAD));
     raw.send(GET);

@@ -13,7 +13,8 @@ import { ErrorLog, silentLogger } from '../../src/base/logger.ts';
 import { runGuarded } from '../../src/http/guard.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../support/instances/proxy.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: example.com\r\n\r\n';
@@ -112,10 +113,10 @@ test('a response without a length does not look complete after a bug', async (t)
 
 for (const method of ['write', 'uncork'] as const) {
   test(`a bug in ${method} to an upstream frees the connection, and ejects no server`, async (t) => {
-    const first = await startUpstream(t, (_request, response) => response.end('first'));
-    const second = await startUpstream(t, (_request, response) => response.end('second'));
+    await using first = await startUpstream((_request, response) => response.end('first'));
+    await using second = await startUpstream((_request, response) => response.end('second'));
     const { gateway, port, bugs } = await startObserved(t, {
-      servers: [first.origin, second.origin],
+      servers: [first.url, second.url],
       upstream: { maxConnections: 1, ejectAfter: 1 },
     });
     const sendTwice = async (request: string): Promise<string[]> => {
@@ -123,7 +124,7 @@ for (const method of ['write', 'uncork'] as const) {
       return responses.map(({ status, body }) => (status === 200 ? body : `${status}`)).sort();
     };
 
-    plantBug(t, method, Number(new URL(first.origin).port), 2);
+    plantBug(t, method, Number(new URL(first.url).port), 2);
     assert.deepEqual(await sendTwice(POST), ['502', 'second'], 'a POST is not repeated');
     assert.deepEqual(await sendTwice(GET), ['second', 'second'], 'a GET is repeated');
     assert.deepEqual(await sendTwice(GET), ['first', 'second']);

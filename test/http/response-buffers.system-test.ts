@@ -15,7 +15,8 @@ import { ClientRequest, RequestHead } from '../../src/http/http-message.ts';
 import { Http1Response } from '../../src/http/http1/http1-response.ts';
 import { SHARED_READ_BUFFER } from '../../src/http/read-buffer.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const MIB = 1_048_576;
@@ -123,8 +124,8 @@ async function readByMany(t: TestContext, origin: string): Promise<void> {
 
 describe('response bodies reach slow clients unchanged', () => {
   test('over HTTP', async (t) => {
-    const upstream = await startUpstream(t, respond);
-    await readByMany(t, upstream.origin);
+    await using upstream = await startUpstream(respond);
+    await readByMany(t, upstream.url);
   });
 
   test('over TLS to the upstream', async (t) => {

@@ -9,10 +9,9 @@ import { systemClock } from '../../src/base/clock.ts';
 import type { SocketError } from '../../src/http/upstream-socket.ts';
 import { openSocket, originOf } from '../../src/http/upstream-socket.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { startUpstream } from '../support/instances/proxy.ts';
 import { withoutLinux } from '../support/machine/machine.ts';
 import { failOnBug } from '../support/stand-ins/error-log.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const CONNECT_TIMEOUT_MS = 20;
@@ -35,9 +34,9 @@ function originAt(origin: string, connectTimeoutMs: number) {
 test('keepalive notices a dead host while requests may be repeated', {
   skip: withoutLinux,
 }, async (t) => {
-  const upstream = await startUpstream(t, echo);
+  await using upstream = await startUpstream(echo);
   const ignore = (): void => {};
-  const socket = openSocket(originAt(upstream.origin, 60_000), {}, OWNER, ignore, ignore);
+  const socket = openSocket(originAt(upstream.url, 60_000), {}, OWNER, ignore, ignore);
   t.after(() => socket.destroy());
   await once(socket, 'connect');
 
@@ -55,8 +54,8 @@ test('keepalive notices a dead host while requests may be repeated', {
 });
 
 test('a connection accepted while the event loop was blocked does not time out', async (t) => {
-  const upstream = await startUpstream(t, echo);
-  const origin = originAt(upstream.origin, CONNECT_TIMEOUT_MS);
+  await using upstream = await startUpstream(echo);
+  const origin = originAt(upstream.url, CONNECT_TIMEOUT_MS);
   const errors: SocketError[] = [];
   const failed = (error: SocketError): void => void errors.push(error);
 

@@ -4,8 +4,8 @@ import { describe, it } from 'node:test';
 import type { Decision } from '../../src/sharing/strategy.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { bench, concurrency, facts, field, limit } from '../support/instances/limiter.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const per = (count: number, windowMs = 60_000): { count: number; windowMs: number } => ({
@@ -93,8 +93,8 @@ describe('an evaluation', () => {
 
   it('releases each permit exactly once if the client left during the decision', async (t) => {
     const { set, redis } = bench([concurrency({ sharing: 'redis' })]);
-    const upstream = await startUpstream(t, echo);
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin], limits: set });
+    await using upstream = await startUpstream(echo);
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url], limits: set });
     const reserve = redis.reserve.bind(redis);
     const pending: (() => void)[] = [];
     redis.reserve = async (checks) => {

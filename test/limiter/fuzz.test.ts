@@ -8,9 +8,9 @@ import fc from 'fast-check';
 import { rawRequest } from '../support/clients/raw-http.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
-import { startUpstream } from '../support/instances/proxy.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 /** One limit for each kind of key, algorithm and cost, without its rate. */
 const RATE_LIMITS = {
@@ -329,12 +329,12 @@ function requestText(
 
 test('random requests neither pass a used-up limit nor cause an unexpected error', async (t) => {
   const reached: string[] = [];
-  const upstream = await startUpstream(t, (request, response) => {
+  await using upstream = await startUpstream((request, response) => {
     reached.push(String(request.url));
     request.resume().on('end', () => response.end('{}'));
   });
   await using issuer = await startIssuer();
-  await using app = await startInProcess(configFor(upstream.origin, issuer));
+  await using app = await startInProcess(configFor(upstream.url, issuer));
   const statusOf = async (group: Group, request: FuzzRequest): Promise<number> =>
     (await rawRequest(t, app.port, requestText(group, request))).status;
 

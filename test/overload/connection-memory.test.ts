@@ -9,16 +9,16 @@ import type { Gateway } from '../../src/proxy/gateway.ts';
 import type { Service } from '../../src/proxy/service.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 it('evicts an IPv6 network with many small connections, and not a larger upload', async (t) => {
   const closed: string[] = [];
-  const upstream = await startUpstream(t, echo);
+  await using upstream = await startUpstream(echo);
   const { port } = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     telemetry: { connectionClosed: (reason: string) => void closed.push(reason) },
     connectionBytes: 400_000,
     server: { proxyProtocol: true, headersTimeoutMs: 600_000 },
@@ -53,14 +53,15 @@ const CAPACITY = 64;
  * from a trusted load balancer. With `proxyProtocol`, it names a client for each of them.
  */
 async function startSmallGateway(t: TestContext, proxyProtocol: boolean, capacity = CAPACITY) {
-  const upstream = await startUpstream(t, (request, response) =>
+  const upstream = await startUpstream((request, response) =>
     request.resume().on('end', () => response.end('done')),
   );
+  t.after(() => upstream.close());
   const { clock, skip } = manualMonotonicClock();
   let evictions = 0;
   let ticks = 0;
   const { port, gateway } = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     telemetry: {
       connectionClosed(reason) {
         if (reason === 'memory') evictions++;

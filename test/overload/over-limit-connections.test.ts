@@ -7,8 +7,9 @@ import type { ServerConfig } from '../../src/config/config.ts';
 import { MAX_OVER_LIMIT } from '../../src/overload/connection-limits.ts';
 import { parseResponse, RawClient, rawRequest } from '../support/clients/raw-http.ts';
 import { FRAMES, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -20,11 +21,12 @@ const LIMIT = 2;
 /** Starts a gateway, and occupies `LIMIT` connections with requests that the upstream holds. */
 async function startAtLimit(t: TestContext, server: Partial<ServerConfig>) {
   const held: ServerResponse[] = [];
-  const upstream = await startUpstream(t, (request, response) => {
+  const upstream = await startUpstream((request, response) => {
     if (request.url === '/hang') held.push(response);
     else response.end();
   });
-  const running = await startProxyOnly(t, { servers: [upstream.origin], server });
+  t.after(() => upstream.close());
+  const running = await startProxyOnly(t, { servers: [upstream.url], server });
   for (let i = 0; i < LIMIT; i++) (await RawClient.open(t, running.port)).send(HANG);
   await eventually('the requests', () => held.length === LIMIT);
   return { ...running, held };

@@ -25,8 +25,9 @@ import {
   uint32,
 } from '../support/clients/raw-http2.ts';
 import type { ProxyOptions } from '../support/instances/proxy.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
@@ -425,12 +426,12 @@ describe('an address is charged with the time that its requests take', () => {
 });
 
 test('bodies in tiny chunks use up the budget of their address, and arrive later', async (t) => {
-  const { origin } = await startUpstream(t, (request, response) => {
+  await using upstream = await startUpstream((request, response) => {
     let bytes = 0;
     request.on('data', (chunk) => (bytes += chunk.length));
     request.on('end', () => response.end(`${bytes} bytes`));
   });
-  const target = await startBehindProxy(t, { servers: [origin] });
+  const target = await startBehindProxy(t, { servers: [upstream.url] });
   const clients = await Promise.all(ids(30).map(() => target.open()));
   const neighbor = await target.open();
   for (const client of clients)

@@ -6,9 +6,9 @@ import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
-import { startProxyOnly, startRawUpstream, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 import { VirtualClockForSockets } from '../support/time/virtual-clock-for-sockets.ts';
@@ -50,7 +50,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
     let ended = false;
     let closed = false;
     let received = 0;
-    const upstream = await startUpstream(t, (req) => {
+    await using upstream = await startUpstream((req) => {
       req.on('data', (chunk: Buffer) => {
         received += chunk.length;
       });
@@ -63,7 +63,7 @@ describe('limits of requests and connections', { concurrency: true }, () => {
       req.on('error', () => {});
     });
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { maxBodyBytes: 1_000 },
     });
     const raw = await RawClient.open(t, port);
@@ -102,11 +102,11 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('responds with 408 if the body does not arrive in time', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const { clock, skip } = manualMonotonicClock();
     const { port, event, gateway } = await startProxyOnly(t, {
       clock,
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { headersTimeoutMs: 100, requestTimeoutMs: 200 },
     });
     const raw = await RawClient.open(t, port);
@@ -118,11 +118,11 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('closes an idle connection after the keep-alive timeout', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const clock = new VirtualClockForSockets();
     const { port, event } = await startProxyOnly(t, {
       clock,
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { keepAliveTimeoutMs: 20_000 },
     });
     const raw = await RawClient.open(t, port);
@@ -158,9 +158,9 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('disconnects a client that stops reading', async (t) => {
-    const upstream = await startUpstream(t, (_req, res) => res.end(Buffer.alloc(40_000_000)));
+    await using upstream = await startUpstream((_req, res) => res.end(Buffer.alloc(40_000_000)));
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { streamIdleTimeoutMs: 150 },
     });
     const raw = await RawClient.open(t, port);
@@ -170,10 +170,10 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('closes the longest-idle connection if there are too many', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const closed: ConnectionCloseReason[] = [];
     const { port, gateway } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { maxConnections: 3 },
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
@@ -195,10 +195,10 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   test('closes the connections of a client over its own limit, not those of others', {
     skip: withoutSecondLoopback,
   }, async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const closed: ConnectionCloseReason[] = [];
     const { port, gateway } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { maxConnections: 8, maxConnectionsPerClient: 2 },
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
@@ -225,9 +225,9 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('responds with 503 to a new connection if none is idle', async (t) => {
     const waiting: ServerResponse[] = [];
-    const upstream = await startUpstream(t, (_req, res) => void waiting.push(res));
+    await using upstream = await startUpstream((_req, res) => void waiting.push(res));
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { maxConnections: 2 },
     });
     const busy = [await RawClient.open(t, port), await RawClient.open(t, port)];
@@ -242,13 +242,13 @@ describe('limits of requests and connections', { concurrency: true }, () => {
 
   test('responds with 400 to a malformed chunk, and ignores all further data', async (t) => {
     let received = 0;
-    const upstream = await startUpstream(t, (req) => {
+    await using upstream = await startUpstream((req) => {
       req.on('error', () => {});
       req.on('data', (chunk: Buffer) => {
         received += chunk.length;
       });
     });
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n');
     await eventually('the first piece', () => received === 5);

@@ -10,8 +10,9 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
-import { SERVER, snapshotOf, startUpstream } from '../support/instances/proxy.ts';
+import { SERVER, snapshotOf } from '../support/instances/proxy.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 /** With this timeout, the gateway ticks every 500 ms. */
@@ -22,11 +23,12 @@ async function startSlowly(t: TestContext) {
   const clock = new VirtualClock();
   clock.endOfIteration = (fn) => systemClock.endOfIteration(fn);
   const responses: ServerResponse[] = [];
-  const { origin } = await startUpstream(t, (request, response) => {
+  const upstream = await startUpstream((request, response) => {
     request.resume().on('end', () => responses.push(response));
   });
+  t.after(() => upstream.close());
   const snapshot = (timeoutMs: number) =>
-    snapshotOf({ servers: [origin], upstream: { timeoutMs } });
+    snapshotOf({ servers: [upstream.url], upstream: { timeoutMs } });
   const gateway = new Gateway({
     clock,
     random: seededRandom(1),

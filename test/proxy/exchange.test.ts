@@ -11,10 +11,9 @@ import {
   route,
   startProxyOnly,
   startRawUpstream,
-  startUpstream,
 } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -22,12 +21,12 @@ const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 describe('decisions', { concurrency: true }, () => {
   test('a denied request gets the complete denial, and is not forwarded', async (t) => {
     let requests = 0;
-    const upstream = await startUpstream(t, (_req, res) => {
+    await using upstream = await startUpstream((_req, res) => {
       requests++;
       res.end();
     });
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       limits: limitSet(() => DENIED),
     });
     const response = await rawRequest(t, port, GET);
@@ -67,14 +66,14 @@ describe('decisions', { concurrency: true }, () => {
   });
 
   test('the limiter gets the request unchanged', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     let seen: LimitedRequest | undefined;
     const limits = limitSet((facts) => {
       seen = facts;
       return UNLIMITED;
     });
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       limits,
       trustedProxies: ['127.0.0.1'],
     });
@@ -95,7 +94,7 @@ describe('decisions', { concurrency: true }, () => {
   });
 
   test('permits are released exactly once, however the exchange ends', async (t) => {
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       if (req.url === '/die') req.socket.destroy();
       else if (req.url === '/half') {
         res.writeHead(200, { 'content-length': 100 });
@@ -113,7 +112,7 @@ describe('decisions', { concurrency: true }, () => {
       };
     });
     const { port, gateway } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       limits,
       upstream: { retries: 0 },
     });
@@ -139,7 +138,7 @@ describe('decisions', { concurrency: true }, () => {
 
   test('a disconnect during the check releases the permits, and forwards nothing', async (t) => {
     let requests = 0;
-    const upstream = await startUpstream(t, (_req, res) => {
+    await using upstream = await startUpstream((_req, res) => {
       requests++;
       res.end();
     });
@@ -151,7 +150,7 @@ describe('decisions', { concurrency: true }, () => {
           decide = resolve;
         }),
     );
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url], limits });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('a check', () => decide !== undefined);
@@ -186,10 +185,11 @@ describe('decisions', { concurrency: true }, () => {
     const bug = (): never => assert.fail('a planted bug');
     const pendingBilling = Promise.resolve();
     for (const charges of [{ settle: bug }, { settle() {} }, { settle() {}, pendingBilling }]) {
-      const upstream = await startUpstream(t, echo);
+      const upstream = await startUpstream(echo);
+      t.after(() => upstream.close());
       const error = t.mock.fn();
       const { port, gateway } = await startProxyOnly(t, {
-        servers: [upstream.origin],
+        servers: [upstream.url],
         limits: limitSet(async () => ({ ...UNLIMITED, charges })),
         telemetry: { requestFinished: bug },
         logger: { ...silentLogger, error },
@@ -202,18 +202,18 @@ describe('decisions', { concurrency: true }, () => {
   });
 
   test('a denial by a limit in shadow mode is reported, and the request forwarded', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const limits = limitSet(async () => ({ ...UNLIMITED, shadowDenied: ['test'] }));
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url], limits });
     assert.equal((await rawRequest(t, port, GET)).status, 200);
     const { outcome, violated } = await event(0);
     assert.deepEqual({ outcome, violated }, { outcome: 'shadow_denied', violated: ['test'] });
   });
 
   test('a connection stays usable after a denial of a request with a small body', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const limits = limitSet((facts) => (facts.path === '/no' ? DENIED : UNLIMITED));
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], limits });
     const raw = await RawClient.open(t, port);
     raw.send('POST /no HTTP/1.1\r\nHost: h\r\nContent-Length: 20000\r\n\r\n');
     await raw.until((text) => text.includes('over the limit'));
@@ -222,9 +222,9 @@ describe('decisions', { concurrency: true }, () => {
   });
 
   test('a denial reaches the sender of a large body, and the connection is closed', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       limits: limitSet(() => DENIED),
     });
     for (const framing of ['Content-Length: 100000000', 'Transfer-Encoding: chunked']) {

@@ -8,15 +8,10 @@ import { seededRandom } from '../../src/base/random.ts';
 import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import { Gateway } from '../../src/proxy/gateway.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
-import {
-  route,
-  SERVER,
-  snapshotOf,
-  startProxyOnly,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { route, SERVER, snapshotOf, startProxyOnly } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
@@ -25,9 +20,9 @@ const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 describe('lifecycle', { concurrency: true }, () => {
   test('draining ends requests with Connection: close, and refuses new connections', async (t) => {
     const waiting: ServerResponse[] = [];
-    const upstream = await startUpstream(t, (_req, res) => void waiting.push(res));
+    await using upstream = await startUpstream((_req, res) => void waiting.push(res));
     const port = await freePort();
-    const { gateway } = await startProxyOnly(t, { port, servers: [upstream.origin] });
+    const { gateway } = await startProxyOnly(t, { port, servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('the request', () => waiting.length === 1);
@@ -43,9 +38,9 @@ describe('lifecycle', { concurrency: true }, () => {
   });
 
   test('an idle connection accepts another request early in the shutdown', async (t) => {
-    const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
+    await using upstream = await startUpstream((_req, res) => res.end('ok'));
     const port = await freePort();
-    const { gateway } = await startProxyOnly(t, { port, servers: [upstream.origin] });
+    const { gateway } = await startProxyOnly(t, { port, servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await raw.until((text) => text.endsWith('ok'));
@@ -78,8 +73,8 @@ describe('lifecycle', { concurrency: true }, () => {
   });
 
   test('idle connections are closed after a short grace period', async (t) => {
-    const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, gateway } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream((_req, res) => res.end('ok'));
+    const { port, gateway } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await raw.until((text) => text.endsWith('ok'));
@@ -88,8 +83,8 @@ describe('lifecycle', { concurrency: true }, () => {
   });
 
   test('requests that do not finish in time are aborted', async (t) => {
-    const upstream = await startUpstream(t, () => {});
-    const { port, gateway, event } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(() => {});
+    const { port, gateway, event } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('the request', () => gateway.inFlight === 1);
@@ -105,29 +100,29 @@ describe('lifecycle', { concurrency: true }, () => {
 
   test('a snapshot applies from the next request; unchanged servers stay connected', async (t) => {
     const connections = { a: 0, b: 0 };
-    const a = await startUpstream(t, (_req, res) => res.end('a'));
-    const b = await startUpstream(t, (_req, res) => res.end('b'));
+    await using a = await startUpstream((_req, res) => res.end('a'));
+    await using b = await startUpstream((_req, res) => res.end('b'));
     a.server.on('connection', () => connections.a++);
     b.server.on('connection', () => connections.b++);
-    const { port, gateway } = await startProxyOnly(t, { servers: [a.origin] });
+    const { port, gateway } = await startProxyOnly(t, { servers: [a.url] });
     assert.equal((await rawRequest(t, port, GET)).body, 'a');
-    gateway.apply(snapshotOf({ servers: [a.origin], routes: [route({ name: 'renamed' })] }));
+    gateway.apply(snapshotOf({ servers: [a.url], routes: [route({ name: 'renamed' })] }));
     assert.equal((await rawRequest(t, port, GET)).body, 'a');
     assert.equal(connections.a, 1, 'the connection was kept');
-    gateway.apply(snapshotOf({ servers: [b.origin] }));
+    gateway.apply(snapshotOf({ servers: [b.url] }));
     assert.equal((await rawRequest(t, port, GET)).body, 'b');
     await eventually('the connection to the removed server to close', () => a.sockets.size === 0);
   });
 
   test('an exchange in progress on a removed server finishes', async (t) => {
     const waiting: ServerResponse[] = [];
-    const a = await startUpstream(t, (_req, res) => void waiting.push(res));
-    const b = await startUpstream(t, (_req, res) => res.end('b'));
-    const { port, gateway } = await startProxyOnly(t, { servers: [a.origin] });
+    await using a = await startUpstream((_req, res) => void waiting.push(res));
+    await using b = await startUpstream((_req, res) => res.end('b'));
+    const { port, gateway } = await startProxyOnly(t, { servers: [a.url] });
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('the request', () => waiting.length === 1);
-    gateway.apply(snapshotOf({ servers: [b.origin] }));
+    gateway.apply(snapshotOf({ servers: [b.url] }));
     waiting[0]?.end('from a');
     await raw.until((text) => text.endsWith('from a'));
     await eventually('the connection to close', () => a.sockets.size === 0);

@@ -16,10 +16,10 @@ import { rawRequest } from '../support/clients/raw-http.ts';
 import { original } from '../support/inputs/original-request.ts';
 import { LOGIN_SPELLINGS } from '../support/inputs/path-spellings.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
-import { route, startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxyOnly } from '../support/instances/proxy.ts';
 import { DENIED, limitSet, noLimits } from '../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../support/stand-ins/upstream.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 
 /**
  * A login with an exhausted limit, and a route for everything else. `counted` gets the paths that
@@ -63,8 +63,8 @@ describe('a limit on /login', () => {
   });
 
   test('cannot be bypassed by a host in the path', async (t) => {
-    const { origin } = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { routes: routes([]), servers: [origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { routes: routes([]), servers: [upstream.url] });
     for (const target of LOGIN_SPELLINGS.forwarded) {
       const { url } = JSON.parse((await send(t, port, target)).body) as Echoed;
       assert.equal(url, '/x/login', target);
@@ -105,8 +105,11 @@ describe('a limit on /login', () => {
   });
 
   test('applies to that spelling alone with paths: exact', async (t) => {
-    const { origin } = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { routes: routes([], 'exact'), servers: [origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, {
+      routes: routes([], 'exact'),
+      servers: [upstream.url],
+    });
     assert.equal((await send(t, port, '/%6cogin')).status, 429);
     assert.equal((await send(t, port, '/x/..;/login')).status, 400);
     const others = [
@@ -208,9 +211,9 @@ describe('the limits of a route also apply without its format or front controlle
 });
 
 test('escaped control characters are forwarded and logged only with paths: exact', async (t) => {
-  const { origin } = await startUpstream(t, echo);
-  const exact = await startProxyOnly(t, { routes: routes([], 'exact'), servers: [origin] });
-  const loose = await startProxyOnly(t, { routes: routes([]), servers: [origin] });
+  await using upstream = await startUpstream(echo);
+  const exact = await startProxyOnly(t, { routes: routes([], 'exact'), servers: [upstream.url] });
+  const loose = await startProxyOnly(t, { routes: routes([]), servers: [upstream.url] });
   for (const [i, target] of ['/Icon%0D', '/login%09', '/a%7F.json'].entries()) {
     const { url } = JSON.parse((await send(t, exact.port, target)).body) as Echoed;
     assert.deepEqual([url, (await exact.event(i)).path], [target, target]);
@@ -280,8 +283,8 @@ test('paths that differ only in spelling are one key of a limit', async (t) => {
     counted.push(path);
     return UNLIMITED;
   });
-  const { origin } = await startUpstream(t, echo);
-  const { port, events } = await startProxyOnly(t, { limits, servers: [origin] });
+  await using upstream = await startUpstream(echo);
+  const { port, events } = await startProxyOnly(t, { limits, servers: [upstream.url] });
   for (const target of ['/Items/7', '/items/7/', '/items;v=1/7']) await send(t, port, target);
   assert.deepEqual(counted, ['/items/7', '/items/7', '/items/7']);
   // Logs show the path that was forwarded.

@@ -9,19 +9,21 @@ import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { DecideOptions, LimitSet, Waiting } from '../../src/limiter/limit-set.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { isWhole, RawClient } from '../support/clients/raw-http.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { noLimits } from '../support/stand-ins/limit-set.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 /** Starts a proxy whose requests wait until `allow` is called. */
 async function startWaiting(t: TestContext, connectionBytes: number) {
-  const { origin } = await startUpstream(t, (request, response) => {
+  const upstream = await startUpstream((request, response) => {
     request.resume().on('end', () => response.end('ok'));
   });
+  t.after(() => upstream.close());
   const allowed = Promise.withResolvers<RequestDecision>();
   const signals: (AbortSignal | undefined)[] = [];
   const running = await startProxyOnly(t, {
-    servers: [origin],
+    servers: [upstream.url],
     connectionBytes,
     limits: {
       ...noLimits,

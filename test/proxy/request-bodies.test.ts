@@ -12,14 +12,10 @@ import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
 import type { ProxyOptions, RunningProxy } from '../support/instances/proxy.ts';
-import {
-  startProxyOnly,
-  startRawUpstream,
-  startUpstream,
-} from '../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../support/stand-ins/upstream.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
@@ -40,12 +36,13 @@ async function startLimited(
     users.push(user);
     return user === 'mallory' ? DENIED : UNLIMITED;
   };
-  const { origin } = await startUpstream(t, echo);
+  const upstream = await startUpstream(echo);
+  t.after(() => upstream.close());
   const limits = {
     ...limitSet(decide),
     body: { isRequired, paths: ['username'], keyAndConditionPaths: ['username'] },
   };
-  return { ...(await startProxyOnly(t, { servers: [origin], limits, ...options })), users };
+  return { ...(await startProxyOnly(t, { servers: [upstream.url], limits, ...options })), users };
 }
 
 const HEAD = 'POST /login HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\n';
@@ -180,9 +177,9 @@ test('sends the whole body again in a retry', async (t) => {
       socket.destroy();
     });
   });
-  const { origin } = await startUpstream(t, echo);
+  await using upstream = await startUpstream(echo);
   const { port } = await startLimited(t, {
-    servers: [broken.origin, origin],
+    servers: [broken.origin, upstream.url],
     upstream: { retries: 1 },
   });
   const body = ofSize(1_000_000);

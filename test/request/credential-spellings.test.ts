@@ -12,9 +12,9 @@ import type { CredentialKind, CredentialRequest } from '../support/inputs/creden
 import { BASIC_SPELLINGS, CREDENTIAL_SPELLINGS } from '../support/inputs/credential-spellings.ts';
 import { original } from '../support/inputs/original-request.ts';
 import { bench, limit } from '../support/instances/limiter.ts';
-import { route, startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxyOnly } from '../support/instances/proxy.ts';
 import type { Echoed } from '../support/stand-ins/upstream.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 
 const KINDS = Object.keys(CREDENTIAL_SPELLINGS) as CredentialKind[];
 
@@ -57,9 +57,9 @@ const SECOND_STATUS = { removed: 200, counted: 429, 'bad-request': 400 };
 describe('a credential has one counter, however it is spelled', () => {
   for (const kind of KINDS) {
     it(`${kind} through the proxy`, async (t) => {
-      const upstream = await startUpstream(t, echo);
+      await using upstream = await startUpstream(echo);
       const { port, events } = await startProxyOnly(t, {
-        servers: [upstream.origin],
+        servers: [upstream.url],
         limits: limitsBy(kind),
       });
       const spellings = CREDENTIAL_SPELLINGS[kind];
@@ -141,9 +141,9 @@ describe('requests are not changed', () => {
 
   for (const kind of KINDS) {
     it(`by a limit in shadow mode: ${kind}`, async (t) => {
-      const upstream = await startUpstream(t, echo);
+      await using upstream = await startUpstream(echo);
       const limits = limitsBy(kind, 'shadow');
-      const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+      const { port } = await startProxyOnly(t, { servers: [upstream.url], limits });
       const response = await rawRequest(t, port, request);
       assert.equal(response.status, 200);
       const { rawHeaders } = JSON.parse(response.body) as Echoed;
@@ -152,9 +152,9 @@ describe('requests are not changed', () => {
   }
 
   it('except for the credentials that a limit depends on', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       limits: limitsBy('cookie:sid'),
     });
     const cookies = ['a={"b": "c=d"}; x=1,y="z="; sid=1; e', 'Sid=2', 'f; sid=3; g="h; i"; '];

@@ -5,9 +5,9 @@ import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.t
 import { Router } from '../../src/proxy/router.ts';
 import { rawRequest } from '../support/clients/raw-http.ts';
 import { original } from '../support/inputs/original-request.ts';
-import { route, startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
+import { route, startProxyOnly } from '../support/instances/proxy.ts';
 import type { Echoed } from '../support/stand-ins/upstream.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 
 /** Returns a path of exactly `length` characters, which repeats `piece` before its `end`. */
 function pathOf(length: number, piece: string, end = ''): string {
@@ -44,8 +44,8 @@ const REFUSED = {
 };
 
 test('long paths of honest clients reach the upstream unchanged', async (t) => {
-  const { origin } = await startUpstream(t, echo);
-  const { port } = await startProxyOnly(t, { servers: [origin] });
+  await using upstream = await startUpstream(echo);
+  const { port } = await startProxyOnly(t, { servers: [upstream.url] });
 
   for (const [name, path] of Object.entries(ACCEPTED)) {
     const { status, body } = await rawRequest(t, port, get(path));

@@ -8,8 +8,8 @@ import { CidrSet } from '../../src/base/network/ip-address.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UntrustedProxies } from '../../src/request/untrusted-proxies.ts';
 import { RawClient, rawRequest } from '../support/clients/raw-http.ts';
-import { startProxyOnly, startUpstream } from '../support/instances/proxy.ts';
-import { echo } from '../support/stand-ins/upstream.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
+import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 
 const CLOSE = 'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n';
 
@@ -40,8 +40,8 @@ function bench() {
 describe('an untrusted address that forwards requests of many clients', () => {
   test('is reported once, with the setting to add, until it is trusted', async (t) => {
     const { logger, hints } = warnings();
-    const upstream = await startUpstream(t, echo);
-    const options = { servers: [upstream.origin], logger };
+    await using upstream = await startUpstream(echo);
+    const options = { servers: [upstream.url], logger };
     const { gateway, port, snapshot } = await startProxyOnly(t, options);
     for (let i = 0; i < 20; i++) {
       await rawRequest(

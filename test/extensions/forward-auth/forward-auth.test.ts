@@ -10,9 +10,9 @@ import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
 import { original } from '../../support/inputs/original-request.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
-import { route, startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { route, startProxyOnly } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const LLM_TOKENS = { input: 1, cachedInput: 1, output: 1, maxOutput: 4_096 };
 
@@ -156,8 +156,8 @@ describe('deciding for another proxy', () => {
 });
 
 test('HTTP/1.0 without Host is valid for the gateway, explain and forward auth', async (t) => {
-  const { origin } = await startUpstream(t, echo);
-  const { port, gateway } = await startProxyOnly(t, { servers: [origin] });
+  await using upstream = await startUpstream(echo);
+  const { port, gateway } = await startProxyOnly(t, { servers: [upstream.url] });
   assert.equal((await rawRequest(t, port, 'GET /a HTTP/1.0\r\n\r\n')).status, 200);
   assert.equal((await decideForProxy(gateway.router, original({ host: '' }))).response, undefined);
   const request = { method: 'GET', url: 'http:///a', headers: {}, clientIp: undefined };

@@ -14,7 +14,8 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -26,11 +27,12 @@ const POST = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 2\r\n\r\nhi';
 /** Starts a gateway whose upstream leaves its responses in `waiting`. */
 async function start(t: TestContext, options: ProxyOptions = {}) {
   const waiting: ServerResponse[] = [];
-  const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
+  const upstream = await startUpstream((_, response) => void waiting.push(response));
+  t.after(() => upstream.close());
   const { clock, skip } = manualMonotonicClock();
   const { gateway, port } = await startProxyOnly(t, {
     clock,
-    servers: [upstream.origin],
+    servers: [upstream.url],
     server: { maxConnectionAgeMs: MAX_AGE_MS, streamIdleTimeoutMs: 0 },
     ...options,
   });

@@ -11,10 +11,10 @@ import { openSession } from '../../support/clients/node-http2.ts';
 import { isWhole, parseResponse, RawClient, values } from '../../support/clients/raw-http.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
@@ -86,10 +86,11 @@ const INVALID: readonly string[] = [
 ];
 
 async function setup(t: TestContext, options: ProxyOptions = {}): Promise<RunningProxy> {
-  const upstream = await startUpstream(t, echo);
+  const upstream = await startUpstream(echo);
+  t.after(() => upstream.close());
   const server = { proxyProtocol: true, ...options.server };
   return await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     trustedProxies: [BALANCER],
     ...options,
     server,

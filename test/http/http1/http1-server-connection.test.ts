@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -18,8 +18,8 @@ function echoes(text: string): Echoed[] {
 
 describe('a client connection', { concurrency: true }, () => {
   test('reads requests correctly, however their bytes are split', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const requests =
       `\r\n${GET}POST /b HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nhello\r\n\r\n` +
       'PUT /c HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n' +
@@ -46,8 +46,8 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('keeps the received part of a request while others are read', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const body = (name: string): string => name.repeat(50_000);
     const requests = ['a', 'b', 'c'].map((name) => ({
       name,
@@ -82,9 +82,9 @@ describe('a client connection', { concurrency: true }, () => {
     { name: 'a header after a PROXY header', start: 'PROXY TCP4 192.0.2.1 127.0.0.1 1 2\r\n' },
   ]) {
     test(`needs little memory for the start of ${name}`, async (t) => {
-      const upstream = await startUpstream(t, echo);
+      await using upstream = await startUpstream(echo);
       const { port } = await startProxyOnly(t, {
-        servers: [upstream.origin],
+        servers: [upstream.url],
         server: { proxyProtocol: start !== '' },
         trustedProxies: ['127.0.0.1'],
         connectionBytes: 1_000_000,
@@ -104,8 +104,8 @@ describe('a client connection', { concurrency: true }, () => {
   }
 
   test('ignores data after the last request, or after an ambiguous end', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.url] });
     const smuggled = 'GET /smuggled HTTP/1.1\r\nHost: h\r\n\r\n';
     for (const request of [
       'GET / HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n',
@@ -182,11 +182,11 @@ describe('a client connection', { concurrency: true }, () => {
   });
 
   test('that reads only after its whole upload gets the response to it', async (t) => {
-    const upstream = await startUpstream(t, (_, response) => response.end('x'.repeat(100_000)));
+    await using upstream = await startUpstream((_, response) => response.end('x'.repeat(100_000)));
     const missing = await startProxyOnly(t, { routes: [] });
-    const early = await startProxyOnly(t, { servers: [upstream.origin] });
+    const early = await startProxyOnly(t, { servers: [upstream.url] });
     const limited = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { maxBodyBytes: 5_000_000 },
     });
     const size = 8_388_608;

@@ -15,10 +15,10 @@ import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.
 import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
 import { bench, limit } from '../../support/instances/limiter.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Outcome {
@@ -102,13 +102,13 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
   concurrency: true,
 }, () => {
   test('with any spelling of a path or host', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const seen: string[] = [];
     const limits = limitSet(({ path, host }) => {
       seen.push(`${host} ${path}`);
       return UNLIMITED;
     });
-    const versions = await BothVersions.start(t, { servers: [upstream.origin], limits });
+    const versions = await BothVersions.start(t, { servers: [upstream.url], limits });
     const targets = [
       ...LOGIN_SPELLINGS.limited,
       ...LOGIN_SPELLINGS.rejected,
@@ -141,13 +141,13 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
   });
 
   test('with characters outside ASCII, which are escaped and counted that way', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const seen: unknown[] = [];
     const limits = limitSet((request) => {
       seen.push([request.path, request.query('q')]);
       return UNLIMITED;
     });
-    const versions = await BothVersions.start(t, { servers: [upstream.origin], limits });
+    const versions = await BothVersions.start(t, { servers: [upstream.url], limits });
     const typed = Buffer.from('/café?q=café').toString('latin1');
     for (const target of [typed, '/caf%C3%A9?q=caf%C3%A9']) {
       for (const { request } of [
@@ -183,11 +183,11 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
 
   for (const kind of Object.keys(CREDENTIAL_SPELLINGS) as CredentialKind[]) {
     test(`with any spelling of ${kind}`, async (t) => {
-      const upstream = await startUpstream(t, echo);
+      await using upstream = await startUpstream(echo);
       const key = readKeyPart(kind);
       assert.ok('value' in key);
       const { set } = bench([limit({ key: [key.value], rates: [{ count: 1, windowMs: 60_000 }] })]);
-      const versions = await BothVersions.start(t, { servers: [upstream.origin], limits: set });
+      const versions = await BothVersions.start(t, { servers: [upstream.url], limits: set });
       for (const [i, { title, expected, request }] of CREDENTIAL_SPELLINGS[kind].entries()) {
         const { query, headers: fields } = request(`k3y${i}x`, `other${i}`);
         // HTTP/2 has no Connection field.
@@ -207,8 +207,8 @@ describe('HTTP/2 requests have the same outcome as those of HTTP/1.1', {
   }
 
   test('with fields that proxies remove or add', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const versions = await BothVersions.start(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const versions = await BothVersions.start(t, { servers: [upstream.url] });
     for (const fields of [
       ['X-Forwarded-For', '192.0.2.1', 'X-Real-IP', '192.0.2.1', 'Forwarded', 'for=192.0.2.1'],
       ['X_Forwarded_For', '192.0.2.1', 'X-Forwarded-Proto', 'https', 'X-Forwarded-Host', 'other'],

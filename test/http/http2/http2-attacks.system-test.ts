@@ -20,14 +20,9 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import {
-  route,
-  startProxyOnly,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { route, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
@@ -177,8 +172,8 @@ describe('a client that floods its HTTP/2 connection is disconnected', () => {
   }
 
   test('if it opens its windows byte by byte', async (t) => {
-    const upstream = await startUpstream(t, (_, response) => response.end(Buffer.alloc(50_000)));
-    const { client, closed } = await start(t, { servers: [upstream.origin] }, '\0\x04\0\0\0\0');
+    await using upstream = await startUpstream((_, response) => response.end(Buffer.alloc(50_000)));
+    const { client, closed } = await start(t, { servers: [upstream.url] }, '\0\x04\0\0\0\0');
     client.send(get(1));
     assert.equal(await client.status(1), 200);
     client.send(frame(FRAMES.windowUpdate, 0, 1, uint32(1)).repeat(3_000));
@@ -268,12 +263,12 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
   });
 
   test('by not reading replies', async (t) => {
-    const upstream = await startUpstream(t, (_, response) =>
+    await using upstream = await startUpstream((_, response) =>
       response.end(Buffer.alloc(30_000_000)),
     );
     const { client, closed } = await start(
       t,
-      { servers: [upstream.origin] },
+      { servers: [upstream.url] },
       '\0\x04\x7f\xff\xff\xff',
     );
     client.send(frame(FRAMES.windowUpdate, 0, 0, uint32(2 ** 30)) + get(1));
@@ -372,8 +367,8 @@ describe('an HTTP/2 client is not disconnected', () => {
   });
 
   test('if it uploads single bytes, and measures the connection with PING frames', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { client, closed } = await start(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { client, closed } = await start(t, { servers: [upstream.url] });
     client.send(headers(1, POST, 0));
     const message =
       frame(FRAMES.data, 0, 1, 'x').repeat(500) + frame(FRAMES.data, 0, 1, 'y'.repeat(1_000));
@@ -384,10 +379,10 @@ describe('an HTTP/2 client is not disconnected', () => {
 
   test('if it answers each message of a stream with WINDOW_UPDATE and PING', async (t) => {
     let stream: ServerResponse | undefined;
-    const upstream = await startUpstream(t, (_, response) => {
+    await using upstream = await startUpstream((_, response) => {
       stream = response;
     });
-    const { client, closed } = await start(t, { servers: [upstream.origin], clock: FAST });
+    const { client, closed } = await start(t, { servers: [upstream.url], clock: FAST });
     client.send(get(1) + PING.repeat(950));
     await eventually('the request', () => stream !== undefined);
     for (let i = 0; i < 120; i++) {

@@ -19,12 +19,8 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import {
-  startProxyOnly,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -375,9 +371,9 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
   });
 
   test('reports a server that only speaks HTTP/1.1', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: http2,
     });
     assert.equal((await rawRequest(t, port, get('/'))).status, 502);

@@ -12,8 +12,8 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const SETTINGS = [
@@ -77,8 +77,8 @@ function respondInRotation(): RequestListener {
 }
 
 test('any sequence of frames ends all its requests, and leaves other clients alone', async (t) => {
-  const upstream = await startUpstream(t, respondInRotation());
-  const { port, gateway } = await startProxyOnly(t, { servers: [upstream.origin] });
+  await using upstream = await startUpstream(respondInRotation());
+  const { port, gateway } = await startProxyOnly(t, { servers: [upstream.url] });
   const property = fc.asyncProperty(
     fc.array(frames, { minLength: 1, maxLength: 30 }),
     fc.nat(200),

@@ -6,10 +6,10 @@ import { describe, test } from 'node:test';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { values } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 interface Response {
@@ -60,10 +60,10 @@ async function start(
 
 describe('an HTTP/2 connection', { concurrency: true }, () => {
   test('carries many requests at a time, which reach the upstream as HTTP/1.1', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     // One client gets about half of the connections, so some of its requests have to wait.
     const { session, event } = await start(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: { maxConnections: 64, connectTimeoutMs: 10_000 },
     });
     const bodies = Array.from({ length: 50 }, (_, i) => `body ${i}`);
@@ -87,8 +87,8 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
   });
 
   test('transfers large bodies in both directions', async (t) => {
-    const upstream = await startUpstream(t, (request, response) => request.pipe(response));
-    const { session } = await start(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream((request, response) => request.pipe(response));
+    const { session } = await start(t, { servers: [upstream.url] });
     const body = randomBytes(1_500_000);
     const responses = await Promise.all(
       [1, 2, 3].map(() => send(session, { ':method': 'POST', ':path': '/' }, body)),
@@ -97,26 +97,26 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
   });
 
   test('passes trailers on', async (t) => {
-    const upstream = await startUpstream(t, (request, response) => {
+    await using upstream = await startUpstream((request, response) => {
       response.writeHead(200, { trailer: 'x-sum' });
       request.resume().on('end', () => {
         response.addTrailers({ 'x-sum': request.trailers['x-in'] ?? 'none' });
         response.end('body');
       });
     });
-    const { session } = await start(t, { servers: [upstream.origin] });
+    const { session } = await start(t, { servers: [upstream.url] });
     const response = await send(session, { ':method': 'POST', ':path': '/' }, 'x', { 'x-in': '7' });
     assert.equal(response.trailers['x-sum'], '7');
   });
 
   test('joins cookies that arrive in several fields, before keys are read', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     let cookie: string | undefined;
     const limits = limitSet((request) => {
       cookie = request.cookie('b');
       return { kind: 'pass', headers: [], denied: [], shadowDenied: [], charges: undefined };
     });
-    const { session } = await start(t, { servers: [upstream.origin], limits });
+    const { session } = await start(t, { servers: [upstream.url], limits });
     const { body } = await send(session, { ':path': '/', cookie: ['a=1', 'b=2'] });
     assert.equal(cookie, '2');
     assert.deepEqual(values((JSON.parse(body.toString()) as Echoed).rawHeaders, 'cookie'), [
@@ -143,8 +143,8 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
   });
 
   test('aborts the request to the upstream when the client cancels its stream', async (t) => {
-    const upstream = await startUpstream(t, () => {});
-    const { session, event } = await start(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(() => {});
+    const { session, event } = await start(t, { servers: [upstream.url] });
     const stream = session.request({ ':path': '/' });
     await eventually('the request at the upstream', () => upstream.sockets.size === 1);
     stream.close(8);
@@ -153,11 +153,10 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
   });
 
   test('ends gracefully: the client opens no more streams, and open ones complete', async (t) => {
-    const upstream = await startUpstream(
-      t,
+    await using upstream = await startUpstream(
       (_, response) => void setTimeout(() => response.end('done'), 300),
     );
-    const { session, gateway } = await start(t, { servers: [upstream.origin] });
+    const { session, gateway } = await start(t, { servers: [upstream.url] });
     const response = send(session, { ':path': '/' });
     await eventually('the request', () => gateway.inFlight === 1);
     assert.equal(await gateway.drain(5_000), true);

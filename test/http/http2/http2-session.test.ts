@@ -3,8 +3,9 @@ import { describe, test } from 'node:test';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 describe('an HTTP/2 session', { concurrency: true }, () => {
@@ -53,11 +54,11 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
   });
 
   test('keeps its header compression correct when streams are aborted', async (t) => {
-    const upstream = await startUpstream(t, ({ url = '' }, response) => {
+    await using upstream = await startUpstream(({ url = '' }, response) => {
       const fields = { 'x-path': url, 'x-group': url.slice(0, 2), [`x-${url.slice(-1)}`]: 'same' };
       setTimeout(() => response.writeHead(200, fields).end(url), Number(url.slice(-1)) % 3);
     });
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const session = openSession(t, `http://127.0.0.1:${port}`);
     const request = (path: string, isAborted: boolean): Promise<void> =>
       new Promise((resolve, reject) => {

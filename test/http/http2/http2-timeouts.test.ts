@@ -16,7 +16,8 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
@@ -184,9 +185,11 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   });
 
   test('a client that closes its window loses the stream and frees the upstream', async (t) => {
-    const upstream = await startUpstream(t, (_, response) => response.end(Buffer.alloc(4_000_000)));
+    await using upstream = await startUpstream((_, response) =>
+      response.end(Buffer.alloc(4_000_000)),
+    );
     const { client, event, skip } = await start(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { streamIdleTimeoutMs: 100 },
     });
     client.send(get(1));
@@ -203,9 +206,9 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   });
 
   test('a response at the end of which the window is closed is aborted, too', async (t) => {
-    const upstream = await startUpstream(t, (_, response) => response.end(Buffer.alloc(65_600)));
+    await using upstream = await startUpstream((_, response) => response.end(Buffer.alloc(65_600)));
     const { client, event, skip } = await start(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { streamIdleTimeoutMs: 100 },
     });
     client.send(get(1));
@@ -222,9 +225,10 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
 describe('a graceful shutdown', () => {
   /** Shuts down after a response, and waits until the gateway has ended its direction. */
   async function shutDownAfter(t: TestContext, responseBytes: number): ReturnType<typeof start> {
-    const upstream = await startUpstream(t, (_, res) => res.end(Buffer.alloc(responseBytes)));
+    const upstream = await startUpstream((_, res) => res.end(Buffer.alloc(responseBytes)));
+    t.after(() => upstream.close());
     const running = await start(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { headersTimeoutMs: 100 },
     });
     running.client.send(LARGE_WINDOWS + get(1));
@@ -251,9 +255,9 @@ describe('a graceful shutdown', () => {
 
   test('announces the end, serves requests in transit, and names the last one', async (t) => {
     const waiting: ServerResponse[] = [];
-    const upstream = await startUpstream(t, (_, response) => void waiting.push(response));
+    await using upstream = await startUpstream((_, response) => void waiting.push(response));
     const gateway = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { headersTimeoutMs: 100 },
     });
     const client = await RawHttp2Client.connect(t, gateway.port);
@@ -282,11 +286,12 @@ describe('a graceful shutdown', () => {
 describe('a shutdown after downloads', () => {
   /** A client that reads its socket only in `readUpTo`, and never closes it by itself. */
   async function startDownloader(t: TestContext, responseBytes: number) {
-    const upstream = await startUpstream(t, (_, res) => res.end(Buffer.alloc(responseBytes)));
+    const upstream = await startUpstream((_, res) => res.end(Buffer.alloc(responseBytes)));
+    t.after(() => upstream.close());
     const clock = new VirtualClock();
     const { gateway, port } = await startProxyOnly(t, {
       clock,
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { keepAliveTimeoutMs: 0 },
     });
     const client = await RawHttp2Client.connect(t, port);

@@ -22,16 +22,12 @@ import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { tlsWith } from '../../support/inputs/listener-tls.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import {
-  startProxyOnly,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -44,8 +40,9 @@ before(async () => {
 after(() => files.remove());
 
 async function start(t: TestContext, options: ProxyOptions = {}): Promise<RunningProxy> {
-  const upstream = await startUpstream(t, echo);
-  return startProxyOnly(t, { servers: [upstream.origin], tls: tlsWith([files]), ...options });
+  const upstream = await startUpstream(echo);
+  t.after(() => upstream.close());
+  return startProxyOnly(t, { servers: [upstream.url], tls: tlsWith([files]), ...options });
 }
 
 async function get(
@@ -85,10 +82,10 @@ describe('a TLS listener', () => {
     const bodies = Array.from({ length: 12 }, (_, i) =>
       randomBytes(10_000 + i * 30_000).toString('hex'),
     );
-    const upstream = await startUpstream(t, ({ url }, response) =>
+    await using upstream = await startUpstream(({ url }, response) =>
       response.end(bodies[Number(url?.slice(1))]),
     );
-    const { port, event } = await start(t, { servers: [upstream.origin] });
+    const { port, event } = await start(t, { servers: [upstream.url] });
     const responses = await Promise.all(bodies.map((_, i) => get(port, { path: `/${i}` })));
     assert.ok(responses.every(({ body }, i) => body === bodies[i]));
     for (const i of bodies.keys()) assert.equal((await event(i)).outcome, 'allowed');
@@ -455,7 +452,7 @@ describe('a TLS listener', () => {
     let pieces = 0;
     let received = '';
     let isForwarded = false;
-    const upstream = await startUpstream(t, (incoming, response) => {
+    await using upstream = await startUpstream((incoming, response) => {
       isForwarded = true;
       incoming.on('data', (chunk) => {
         pieces++;
@@ -463,7 +460,7 @@ describe('a TLS listener', () => {
       });
       incoming.on('end', () => response.end());
     });
-    const { port } = await start(t, { servers: [upstream.origin] });
+    const { port } = await start(t, { servers: [upstream.url] });
     const { socket: raw } = await RawClient.open(t, port);
     raw.removeAllListeners('data');
     let held: Buffer[] | undefined;
@@ -654,11 +651,11 @@ describe('after the handshake, a TLS listener', () => {
   it('serves a long upload whose client updates its keys once a second', async (t) => {
     const [pieces, piece] = [40, 'x'.repeat(16_000)];
     let uploaded = 0;
-    const upstream = await startUpstream(t, (incoming, response) => {
+    await using upstream = await startUpstream((incoming, response) => {
       incoming.on('data', (chunk) => (uploaded += chunk.length)).on('end', () => response.end());
     });
     const { clock, skip } = manualMonotonicClock();
-    const { port, closed } = await startCounting(t, { servers: [upstream.origin], clock });
+    const { port, closed } = await startCounting(t, { servers: [upstream.url], clock });
     const client = await openRecordWriter(t, port);
 
     client.write(`POST / HTTP/1.1\r\nHost: a\r\nContent-Length: ${pieces * piece.length}\r\n\r\n`);

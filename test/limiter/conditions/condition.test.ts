@@ -13,9 +13,9 @@ import { normalizeDescribed } from '../../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../../src/request/trusted-proxies.ts';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
 import { API_KEY, bench, facts, limit } from '../../support/instances/limiter.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 
 type Patterns = Readonly<Record<string, readonly string[]>>;
 type Maps = Patterns | readonly Patterns[];
@@ -260,8 +260,12 @@ describe('a limit with a condition', () => {
 
 describe('the gateway', () => {
   async function start(t: TestContext, config: LimitConfig) {
-    const { origin } = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [origin], limits: bench([config]).set });
+    const upstream = await startUpstream(echo);
+    t.after(() => upstream.close());
+    const { port } = await startProxyOnly(t, {
+      servers: [upstream.url],
+      limits: bench([config]).set,
+    });
     return (target: string, body: string, fields = 'Content-Type: application/json') => {
       const head = `POST ${target} HTTP/1.1\r\nHost: a\r\n${fields}\r\n`;
       return rawRequest(t, port, `${head}Content-Length: ${body.length}\r\n\r\n${body}`);

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 
 function requestWith(...fields: string[]): string {
   return ['GET / HTTP/1.1', 'Host: h', ...fields, '', ''].join('\r\n');
@@ -26,8 +26,8 @@ test('a loop ends with a 508 after ten passes, whatever the client sends', async
 });
 
 test('nine passes and any entries of other proxies are forwarded, in one field', async (t) => {
-  const upstream = await startUpstream(t, echo);
-  const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+  await using upstream = await startUpstream(echo);
+  const { port } = await startProxyOnly(t, { servers: [upstream.url] });
   const entries = Array(9).fill('cloudflare; loops=1,sluice , sluice.example, my-sluice');
   const fields = entries.map((entry) => `cdn-loop: ${entry}`);
 

@@ -7,14 +7,9 @@ import { test } from 'node:test';
 import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import {
-  respondWith,
-  startProxyOnly,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { respondWith, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** A decision whose meter changes the response to upper case, and the events that it got. */
@@ -50,14 +45,14 @@ function metered(bodies: (string | undefined)[] = [undefined]): {
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 test('a meter follows the response and changes it', async (t) => {
-  const { origin } = await startUpstream(t, (_req, res) => {
+  await using upstream = await startUpstream((_req, res) => {
     res.write('one');
     setImmediate(() => res.write('dropped'));
     setTimeout(() => res.end('two'), 5);
   });
   const { decision, events } = metered();
   const { port, event } = await startProxyOnly(t, {
-    servers: [origin],
+    servers: [upstream.url],
     limits: limitSet(() => decision),
   });
   const { body } = await rawRequest(t, port, GET);
@@ -100,7 +95,7 @@ test('settling knows whether the server may still process the request', async (t
 
 test('a server that rejects a changed body gets the next one', async (t) => {
   const bodies: string[] = [];
-  const { origin } = await startUpstream(t, (req, res) => {
+  await using upstream = await startUpstream((req, res) => {
     let body = '';
     req.on('data', (chunk) => {
       body += chunk;
@@ -116,7 +111,7 @@ test('a server that rejects a changed body gets the next one', async (t) => {
     ...limitSet(() => decision),
     body: { isRequired: false, paths: ['original'], keyAndConditionPaths: [] },
   };
-  const { port } = await startProxyOnly(t, { servers: [origin], limits });
+  const { port } = await startProxyOnly(t, { servers: [upstream.url], limits });
   const json = 'Content-Type: application/json\r\nContent-Length: 14\r\n\r\n{"original":1}';
   const { status, body } = await rawRequest(t, port, `POST / HTTP/1.1\r\nHost: h\r\n${json}`);
   assert.deepEqual([status, body], [200, 'OK!']);
@@ -125,12 +120,12 @@ test('a server that rejects a changed body gets the next one', async (t) => {
 });
 
 test('a changed body has no digests or compression, unlike the next request', async (t) => {
-  const { origin } = await startUpstream(t, echo);
+  await using upstream = await startUpstream(echo);
   const limits = {
     ...limitSet(() => metered(['{"changed":true}']).decision),
     body: { isRequired: false, paths: ['original'], keyAndConditionPaths: [] },
   };
-  const { port } = await startProxyOnly(t, { servers: [origin], limits });
+  const { port } = await startProxyOnly(t, { servers: [upstream.url], limits });
   const request = [
     'POST / HTTP/1.1',
     'Host: h',

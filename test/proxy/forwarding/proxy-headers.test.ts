@@ -7,17 +7,16 @@ import {
   route,
   startProxyOnly,
   startRawUpstream,
-  startUpstream,
 } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet, noLimits } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 describe('edge cases of HTTP', () => {
   test('hop-by-hop fields and fields named in Connection are not forwarded', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const response = await rawRequest(
       t,
       port,
@@ -43,8 +42,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('TE: trailers is forwarded', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const response = await rawRequest(
       t,
       port,
@@ -72,8 +71,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('two Host fields, none, or an invalid one are rejected with 400', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     for (const hostFields of [
       'Host: a\r\nHost: a\r\n',
       '',
@@ -92,9 +91,9 @@ describe('edge cases of HTTP', () => {
   });
 
   test('the authority of an absolute-form target replaces Host', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const routes = [route({ name: 'right', match: { host: 'right' } })];
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], routes });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], routes });
     const response = await rawRequest(
       t,
       port,
@@ -124,11 +123,11 @@ describe('edge cases of HTTP', () => {
   ] as const) {
     test(`a request with ${name} is rejected, and what follows is not read`, async (t) => {
       const seen: string[] = [];
-      const upstream = await startUpstream(t, (req, res) => {
+      await using upstream = await startUpstream((req, res) => {
         seen.push(`${req.method} ${req.url}`);
         res.end();
       });
-      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+      const { port } = await startProxyOnly(t, { servers: [upstream.url] });
       const client = await RawClient.open(t, port);
       client.send(
         `POST /a HTTP/1.1\r\nHost: h\r\n${fields}\r\nhelloGET /smuggled HTTP/1.1\r\n` +
@@ -143,11 +142,11 @@ describe('edge cases of HTTP', () => {
 
   test('OPTIONS with Transfer-Encoding: gzip, chunked gets 501, and stops there', async (t) => {
     const seen: string[] = [];
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       seen.push(req.url ?? '');
       res.end();
     });
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     client.send(
       'OPTIONS / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: gzip, chunked\r\n\r\n5\r\n' +
@@ -158,9 +157,9 @@ describe('edge cases of HTTP', () => {
   });
 
   test('100 Continue is not sent before the limiter has decided', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       limits: limitSet(() => DENIED),
     });
     const client = await RawClient.open(t, port);
@@ -171,8 +170,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('100 Continue is sent once the request is allowed; Expect is not forwarded', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     for (const framing of [
       'Content-Length: 5',
       'Content-Length: 20000',
@@ -195,8 +194,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('an empty Expect is ignored', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const request = 'POST / HTTP/1.1\r\nHost: h\r\nExpect: \r\nContent-Length: 2\r\n\r\nhi';
     const response = await rawRequest(t, port, request);
     assert.equal(response.status, 200);
@@ -306,8 +305,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('request trailers are forwarded, without fields for the header', {}, async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const response = await rawRequest(
       t,
       port,
@@ -322,9 +321,9 @@ describe('edge cases of HTTP', () => {
   });
 
   test('clients cannot send a header that a limit uses as a trailer', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const limits = { ...noLimits, credentials: { headers: ['x-api-key'], cookies: [] } };
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], limits });
     const response = await rawRequest(
       t,
       port,
@@ -335,10 +334,10 @@ describe('edge cases of HTTP', () => {
   });
 
   test('clients cannot send a header that the route sets as a trailer', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const requestHeaders = { host: undefined, set: ['X-User', 'anonymous'], names: ['X-User'] };
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       routes: [route({ requestHeaders })],
     });
     const response = await rawRequest(
@@ -353,20 +352,20 @@ describe('edge cases of HTTP', () => {
   });
 
   test('a request without Host gets that of the server, whatever the route sets', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const requestHeaders = { host: '{host}', set: [], names: ['Host'] };
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       routes: [route({ requestHeaders })],
     });
     const { rawHeaders } = JSON.parse(
       (await rawRequest(t, port, 'GET / HTTP/1.0\r\n\r\n')).body,
     ) as Echoed;
-    assert.deepEqual(values(rawHeaders, 'host'), [new URL(upstream.origin).host]);
+    assert.deepEqual(values(rawHeaders, 'host'), [new URL(upstream.url).host]);
   });
 
   test('information about the client is accepted from trusted proxies only', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const names = [
       ...[
         'X-Forwarded-Port',
@@ -413,7 +412,7 @@ describe('edge cases of HTTP', () => {
       [['127.0.0.1'], [...names, ...others]],
     ] as const) {
       const { port } = await startProxyOnly(t, {
-        servers: [upstream.origin],
+        servers: [upstream.url],
         trustedProxies,
         server: { maxHeaderCount: 200 },
       });
@@ -429,8 +428,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('X-Forwarded-Port is the port in Host, unless the peer is a trusted proxy', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const servers = [upstream.origin];
+    await using upstream = await startUpstream(echo);
+    const servers = [upstream.url];
     const portsAt = async ({ port }: { port: number }, host: string, more = '') => {
       const { body } = await rawRequest(t, port, `GET / HTTP/1.1\r\nHost: ${host}\r\n${more}\r\n`);
       return values((JSON.parse(body) as Echoed).rawHeaders, 'x-forwarded-port');
@@ -451,12 +450,12 @@ describe('edge cases of HTTP', () => {
   });
 
   test('X-Forwarded-* of a client are replaced, those of a trusted proxy extended', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const request =
       'GET / HTTP/1.1\r\nHost: h\r\nX-Forwarded-For: 1.1.1.1\r\n' +
       'X-Forwarded-For: 2.2.2.2\r\nX-Forwarded-Proto: https\r\n' +
       'X-Forwarded-Host: outer\r\nForwarded: for=1.1.1.1\r\nX_Forwarded_For: 3.3.3.3\r\n\r\n';
-    const untrusting = await startProxyOnly(t, { servers: [upstream.origin] });
+    const untrusting = await startProxyOnly(t, { servers: [upstream.url] });
     const replaced = (JSON.parse((await rawRequest(t, untrusting.port, request)).body) as Echoed)
       .rawHeaders;
     assert.deepEqual(values(replaced, 'x-forwarded-for'), ['127.0.0.1']);
@@ -465,7 +464,7 @@ describe('edge cases of HTTP', () => {
     assert.deepEqual(values(replaced, 'forwarded'), []);
     assert.deepEqual(values(replaced, 'x_forwarded_for'), []);
     const trusting = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       trustedProxies: ['127.0.0.0/8'],
     });
     const extended = (JSON.parse((await rawRequest(t, trusting.port, request)).body) as Echoed)
@@ -542,10 +541,10 @@ describe('edge cases of HTTP', () => {
   });
 
   test('pipelined requests get their responses in order', async (t) => {
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       setTimeout(() => res.end(`<${req.url}>`), req.url === '/1' ? 60 : 0);
     });
-    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     client.send(
       ['/1', '/2', '/3'].map((path) => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`).join(''),
@@ -586,15 +585,15 @@ describe('edge cases of HTTP', () => {
   });
 
   test('OPTIONS * matches routes for any path', {}, async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const response = await rawRequest(t, port, 'OPTIONS * HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal((JSON.parse(response.body) as Echoed).url, '*');
   });
 
   test('Max-Forwards is decremented, and at zero Sluice responds itself', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const passed = await rawRequest(
       t,
       port,
@@ -610,8 +609,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('TRACE is refused if Max-Forwards is zero, and forwarded otherwise', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const trace = (hops: number) =>
       rawRequest(t, port, `TRACE /a HTTP/1.1\r\nHost: h\r\nMax-Forwards: ${hops}\r\n\r\n`);
 
@@ -623,8 +622,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('GET is forwarded even if Max-Forwards is zero', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const response = await rawRequest(
       t,
       port,
@@ -636,8 +635,8 @@ describe('edge cases of HTTP', () => {
   });
 
   test('a path is forwarded in normalized form, its query unchanged', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const response = await rawRequest(
       t,
       port,
@@ -647,9 +646,9 @@ describe('edge cases of HTTP', () => {
   });
 
   test('a path whose two spellings select different routes is rejected', async (t) => {
-    const upstream = await startUpstream(t, echo);
+    await using upstream = await startUpstream(echo);
     const routes = [route({ name: 'admin', match: { path: '/admin/*' } }), route({ name: 'rest' })];
-    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin], routes });
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.url], routes });
     const hidden = await rawRequest(t, port, 'GET /admin%2fusers HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(hidden.status, 400);
     assert.equal((JSON.parse(hidden.body) as { code: string }).code, 'ambiguous_path');

@@ -14,10 +14,10 @@ import {
   values,
 } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { noLimits } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
 const MAX_BYTES = 2_000_000;
@@ -27,9 +27,10 @@ const EXPECT = 'Expect: 100-continue\r\n';
 const END = '0\r\n\r\n';
 
 async function start(t: TestContext, options: ProxyOptions = {}): Promise<RunningProxy> {
-  const { origin } = await startUpstream(t, echo);
+  const server = await startUpstream(echo);
+  t.after(() => server.close());
   const upstream = { requestBufferBytes: MAX_BYTES };
-  return startProxyOnly(t, { servers: [origin], upstream, ...options });
+  return startProxyOnly(t, { servers: [server.url], upstream, ...options });
 }
 
 /** Returns a chunked request without its last chunk. */
@@ -83,8 +84,8 @@ test('waits for a slow body', async (t) => {
   const { length } = await client.until((received) => received.endsWith('\r\n\r\n'));
 
   // Meanwhile, a gateway without the setting stops collecting a body that has begun later.
-  const { origin } = await startUpstream(t, (_, response) => response.end());
-  const streaming = await startProxyOnly(t, { servers: [origin] });
+  await using upstream = await startUpstream((_, response) => response.end());
+  const streaming = await startProxyOnly(t, { servers: [upstream.url] });
   await rawRequest(t, streaming.port, unfinished('{}'));
 
   client.send(END);

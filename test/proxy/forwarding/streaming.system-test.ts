@@ -7,7 +7,8 @@ import { request as httpRequest } from 'node:http';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const MIB = 1_048_576;
@@ -39,7 +40,7 @@ test('a body of 128 MiB passes in either direction in constant memory', async (t
   };
 
   const block = Buffer.alloc(MIB, 'x');
-  const upstream = await startUpstream(t, (req, res) => {
+  await using upstream = await startUpstream((req, res) => {
     if (req.method === 'POST') {
       let size = 0;
       req.on('data', (chunk: Buffer) => {
@@ -63,7 +64,7 @@ test('a body of 128 MiB passes in either direction in constant memory', async (t
     if (req.url === '/length') res.setHeader('content-length', BIG);
     push();
   });
-  const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
+  const { port, events } = await startProxyOnly(t, { servers: [upstream.url] });
   // The first transfers also load code and allocate the buffers that later ones use again.
   assert.equal(await download(port, '/first', onChunk), SMALL);
   const before = residentBytes();

@@ -9,10 +9,10 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Tunnel } from '../../../src/proxy/forwarding/tunnel.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -206,14 +206,14 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('a declined upgrade forwards the response and closes the connection', async (t) => {
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       res.statusCode = 403;
       res.end(`no ${req.url}`);
     });
     upstream.server.on('upgrade', (_req, socket) =>
       socket.end('HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno'),
     );
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     const response = parseResponse(await raw.closed());
@@ -230,8 +230,8 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('an upgrade to h2c or TLS, or with a body, is a normal request', async (t) => {
-    const upstream = await startUpstream(t, echo);
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startUpstream(echo);
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const h2c = await rawRequest(
       t,
       port,

@@ -20,8 +20,9 @@ import { destroySession, openSession } from '../../support/clients/node-http2.ts
 import { RawClient } from '../../support/clients/raw-http.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -159,9 +160,10 @@ async function startWaiting(t: TestContext, options: ProxyOptions) {
     end: () => undefined,
   };
   let received = 0;
-  const { origin } = await startUpstream(t, () => received++);
+  const upstream = await startUpstream(() => received++);
+  t.after(() => upstream.close());
   const running = await startProxyOnly(t, {
-    servers: [origin],
+    servers: [upstream.url],
     upstream: { usageTimeoutMs: 600_000 },
     limits: limitSet(() => ({ ...UNLIMITED, charges: { meter, settle: () => {} } })),
     ...options,

@@ -6,13 +6,9 @@ import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import {
-  respondWith,
-  startProxyOnly,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { respondWith, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { systemClockWith } from '../../support/time/system-clock-with.ts';
@@ -53,12 +49,12 @@ describe('upstream failures', () => {
   });
 
   test('a slow upload does not count as a slow upstream', async (t) => {
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       req.resume();
       req.on('end', () => res.end('done'));
     });
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: { timeoutMs: 600 },
     });
     const raw = await RawClient.open(t, port);
@@ -127,10 +123,10 @@ describe('upstream failures', () => {
   });
 
   test('if the first server is down, requests with any method go to another one', async (t) => {
-    const upstream = await startUpstream(t, (_req, res) => res.end('alive'));
+    await using upstream = await startUpstream((_req, res) => res.end('alive'));
     let retries = 0;
     const { port } = await startProxyOnly(t, {
-      servers: [DEAD, upstream.origin],
+      servers: [DEAD, upstream.url],
       telemetry: { upstreamRetry: () => void retries++ },
     });
     for (const request of [GET, GET, POST, POST])
@@ -150,12 +146,12 @@ describe('upstream failures', () => {
   });
 
   test('the only address is tried as often as `retries` allows, unless TLS fails', async (t) => {
-    const plain = await startUpstream(t, (_req, res) => res.end());
+    await using plain = await startUpstream((_req, res) => res.end());
     for (const [server, upstream, expected] of [
       [DEAD, { retries: 0 }, 0],
       [DEAD, { retries: 3 }, 3],
       [DEAD, { retries: 3, http2: true }, 3],
-      [plain.origin.replace('http:', 'https:'), { retries: 3 }, 0],
+      [plain.url.replace('http:', 'https:'), { retries: 3 }, 0],
     ] as const) {
       let retries = 0;
       const telemetry = { upstreamRetry: () => void retries++ };
@@ -166,14 +162,14 @@ describe('upstream failures', () => {
   });
 
   test('a streamed body that has not been read yet goes to another server, too', async (t) => {
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       let size = 0;
       req.on('data', (chunk: Buffer) => {
         size += chunk.length;
       });
       req.on('end', () => res.end(String(size)));
     });
-    const { port } = await startProxyOnly(t, { servers: [DEAD, upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [DEAD, upstream.url] });
     const bigHead = 'POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000\r\n\r\n';
     const big = bigHead + 'x'.repeat(100_000);
     for (let i = 0; i < 2; i++) assert.equal((await rawRequest(t, port, big)).body, '100000');
@@ -279,7 +275,7 @@ describe('upstream failures', () => {
         else socket.end('nonsense\r\n\r\n');
       }),
     );
-    const steady = await startUpstream(t, (_req, res) => res.end('steady'));
+    await using steady = await startUpstream((_req, res) => res.end('steady'));
     let skippedMs = 0;
     const clock = systemClockWith({
       monotonic: () => systemClock.monotonic() + skippedMs,
@@ -289,7 +285,7 @@ describe('upstream failures', () => {
       // Otherwise, connections that are opened right after the clock has skipped an hour count as
       // idle for that long.
       server: { headersTimeoutMs: 0, requestTimeoutMs: 0, keepAliveTimeoutMs: 0 },
-      servers: [flaky.origin, steady.origin],
+      servers: [flaky.origin, steady.url],
       upstream: { ejectAfter: 2, ejectForMs: 3_600_000, retries: 0 },
       telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
     });
@@ -329,10 +325,10 @@ describe('upstream failures', () => {
   }
 
   test('a server to which an upgrade cannot connect is ejected', async (t) => {
-    const steady = await startUpstream(t, (_req, res) => res.end('steady'));
+    await using steady = await startUpstream((_req, res) => res.end('steady'));
     const ejected: string[] = [];
     const { port } = await startProxyOnly(t, {
-      servers: [DEAD, steady.origin],
+      servers: [DEAD, steady.url],
       upstream: { ejectAfter: 1 },
       telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
     });
@@ -440,12 +436,12 @@ describe('upstream failures', () => {
 
   test('connections are kept and reused', async (t) => {
     const ports = new Set<number | undefined>();
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       ports.add(req.socket.remotePort);
       req.resume();
       res.end('ok');
     });
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     for (let i = 0; i < 5; i++) await rawRequest(t, port, i % 2 === 0 ? GET : POST);
     assert.equal(ports.size, 1);
   });
@@ -453,7 +449,7 @@ describe('upstream failures', () => {
   test('a server gets no more connections than allowed', async (t) => {
     let open = 0;
     let most = 0;
-    const upstream = await startUpstream(t, (_req, res) => {
+    await using upstream = await startUpstream((_req, res) => {
       most = Math.max(most, ++open);
       setTimeout(() => {
         open--;
@@ -461,7 +457,7 @@ describe('upstream failures', () => {
       }, 20);
     });
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: { maxConnections: 2 },
     });
     const all = await Promise.all(Array.from({ length: 8 }, () => rawRequest(t, port, GET)));

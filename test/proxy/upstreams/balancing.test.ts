@@ -12,13 +12,9 @@ import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import {
-  SERVER,
-  startProxyOnly,
-  startUpstream,
-  UPSTREAM,
-} from '../../support/instances/proxy.ts';
+import { SERVER, startProxyOnly, UPSTREAM } from '../../support/instances/proxy.ts';
 import { failOnBug } from '../../support/stand-ins/error-log.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -30,9 +26,10 @@ const HEADER: UpstreamConfig['sticky'] = [{ kind: 'header', name: 'x-user' }];
  */
 async function startNamed(t: TestContext, names: string, upstream: Partial<UpstreamConfig>) {
   const servers = await Promise.all(
-    Array.from(names, (name) => startUpstream(t, (_req, res) => void res.end(name))),
+    Array.from(names, (name) => startUpstream((_req, res) => void res.end(name))),
   );
-  const origins = servers.map(({ origin }) => origin);
+  for (const server of servers) t.after(() => server.close());
+  const origins = servers.map(({ url }) => url);
   const { gateway, port, snapshot } = await startProxyOnly(t, { servers: origins, upstream });
   const send = async (fields = ''): Promise<string> =>
     (await rawRequest(t, port, `GET / HTTP/1.1\r\nHost: h\r\n${fields}\r\n`)).body;
@@ -68,15 +65,16 @@ describe('with a limit on connections', { concurrency: true }, () => {
     const held: { name: string; response: ServerResponse }[] = [];
     const servers = await Promise.all(
       ['a', 'b'].map((name) =>
-        startUpstream(t, ({ url }, response) => {
+        startUpstream(({ url }, response) => {
           if (url === '/held') held.push({ name, response });
           else response.end(name);
         }),
       ),
     );
+    for (const server of servers) t.after(() => server.close());
     const settings = {
       ...options,
-      servers: servers.map(({ origin }) => origin),
+      servers: servers.map(({ url }) => url),
       trustedProxies: ['127.0.0.1'],
     };
     const { gateway, port, snapshot } = await startProxyOnly(t, settings);
@@ -168,13 +166,13 @@ describe('with a limit on connections', { concurrency: true }, () => {
 
   test('a failing server with free connections gets no retries, and is ejected', async (t) => {
     let failures = 0;
-    const failing = await startUpstream(t, ({ socket }) => {
+    await using failing = await startUpstream(({ socket }) => {
       failures++;
       socket.destroy();
     });
-    const healthy = await startUpstream(t, (_request, response) => void response.end());
+    await using healthy = await startUpstream((_request, response) => void response.end());
     const { port } = await startProxyOnly(t, {
-      servers: [failing.origin, healthy.origin],
+      servers: [failing.url, healthy.url],
       // With these weights, the round robin alone would send a retry to the failing server again.
       upstream: { maxConnections: 8, weights: [9, 1], ejectAfter: 3 },
       clock: manualMonotonicClock().clock,

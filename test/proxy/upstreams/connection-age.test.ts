@@ -7,7 +7,8 @@ import { test } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
-import { startProxyOnly, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -16,11 +17,11 @@ const REQUEST = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 test('an HTTP/1.1 connection is closed after the request in which it gets too old', async (t) => {
   const { clock, skip } = manualMonotonicClock();
   const ports: (number | undefined)[] = [];
-  const upstream = await startUpstream(t, (req, res) => {
+  await using upstream = await startUpstream((req, res) => {
     ports.push(req.socket.remotePort);
     res.end();
   });
-  const { port } = await startProxyOnly(t, { servers: [upstream.origin], clock });
+  const { port } = await startProxyOnly(t, { servers: [upstream.url], clock });
   for (const ms of [0, 47_000, 25_000, 0]) {
     skip(ms);
     assert.equal((await rawRequest(t, port, REQUEST)).status, 200);

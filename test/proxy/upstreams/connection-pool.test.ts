@@ -7,7 +7,8 @@ import { describe, test } from 'node:test';
 import type { RawResponse } from '../../support/clients/raw-http.ts';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
 
@@ -43,11 +44,11 @@ async function assertServed(t: TestContext, port: number, client: string): Promi
 describe('connections to a server', { concurrency: true }, () => {
   test('stay available to others while one client has many open streams', async (t) => {
     let streams = 0;
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       if (req.url === '/') res.end('ok');
       else res.write(`stream ${++streams}`);
     });
-    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.url] });
     const greedy = await open(t, port, request(GREEDY, '/stream'));
     await eventually('the streams', () => streams === 5);
     await assertServed(t, port, OTHER);
@@ -89,8 +90,8 @@ describe('connections to a server', { concurrency: true }, () => {
   });
 
   test('are not used while a small request body is still being received', async (t) => {
-    const upstream = await startUpstream(t, (_req, res) => res.end('ok'));
-    const { port, gateway } = await startProxyOnly(t, { ...PROXY, servers: [upstream.origin] });
+    await using upstream = await startUpstream((_req, res) => res.end('ok'));
+    const { port, gateway } = await startProxyOnly(t, { ...PROXY, servers: [upstream.url] });
     await open(t, port, upload(GREEDY, 'Content-Length: 65536', 'x'));
     await eventually('the uploads', () => gateway.inFlight === 20);
     assert.equal(upstream.sockets.size, 0);
@@ -99,10 +100,10 @@ describe('connections to a server', { concurrency: true }, () => {
   });
 
   test('stay available to others while one client uploads slowly', async (t) => {
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       if (req.method === 'GET') res.end('ok');
     });
-    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.url] });
     await open(t, port, upload(GREEDY, 'Transfer-Encoding: chunked', '1\r\nx\r\n'));
     await eventually('the uploads', () => upstream.sockets.size === 5);
     await assertServed(t, port, OTHER);
@@ -110,7 +111,7 @@ describe('connections to a server', { concurrency: true }, () => {
 
   test('belong to one client connection if NTLM has authenticated them', async (t) => {
     const users = new WeakMap<Socket, string>();
-    const upstream = await startUpstream(t, ({ socket, headers }, res) => {
+    await using upstream = await startUpstream(({ socket, headers }, res) => {
       const [, message] = (headers.authorization ?? '').split(' ');
       if (message !== undefined) users.set(socket, message);
       const user = users.get(socket);
@@ -118,7 +119,7 @@ describe('connections to a server', { concurrency: true }, () => {
         res.writeHead(401, { 'WWW-Authenticate': 'NTLM' });
       res.end(user ?? 'unknown');
     });
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const [alice, bob] = [await RawClient.open(t, port), await RawClient.open(t, port)];
     const ask = async (client: RawClient, message = ''): Promise<string> => {
       const before = client.text.length;
@@ -138,13 +139,13 @@ describe('connections to a server', { concurrency: true }, () => {
   test('are assigned to waiting clients in round-robin order', async (t) => {
     const seen: string[] = [];
     const held: ServerResponse[] = [];
-    const upstream = await startUpstream(t, (req, res) => {
+    await using upstream = await startUpstream((req, res) => {
       seen.push(String(req.headers['x-forwarded-for']).split(',')[0] ?? '');
       held.push(res);
     });
     const { port, gateway, events } = await startProxyOnly(t, {
       ...PROXY,
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: { maxConnections: 1, connectTimeoutMs: 5_000 },
     });
     await open(t, port, request(GREEDY));
@@ -162,9 +163,9 @@ describe('connections to a server', { concurrency: true }, () => {
   });
 
   test('have a queue in which requests wait for no longer than connectTimeout', async (t) => {
-    const upstream = await startUpstream(t, () => {});
+    await using upstream = await startUpstream(() => {});
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: { maxConnections: 1, connectTimeoutMs: 100 },
     });
     const first = await RawClient.open(t, port);

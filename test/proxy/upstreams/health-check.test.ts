@@ -11,7 +11,8 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { resetStream } from '../../support/clients/node-http2.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream, startUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 
@@ -27,14 +28,15 @@ async function startServer(t: TestContext, name: string) {
     check: (res: ServerResponse): void => void res.end(),
     respond: (res: ServerResponse): void => void res.end(name),
   };
-  const { origin } = await startUpstream(t, (req, res) => {
+  const upstream = await startUpstream((req, res) => {
     if (req.url !== CHECK.path) server.respond(res);
     else {
       server.checks++;
       server.check(res);
     }
   });
-  server.origin = origin;
+  t.after(() => upstream.close());
+  server.origin = upstream.url;
   return server;
 }
 
@@ -173,12 +175,13 @@ describe('health checks', { concurrency: true }, () => {
   test('a check has the configured Host, and by default the address of the server', async (t) => {
     for (const host of ['shop.example.com:8443', undefined]) {
       let received: string | undefined;
-      const { origin } = await startUpstream(t, (req, res) => {
+      const upstream = await startUpstream((req, res) => {
         received = req.headers.host;
         res.end();
       });
-      await start(t, { servers: [origin], upstream: { healthCheck: { ...CHECK, host } } });
-      assert.equal(await eventually('a check', () => received), host ?? new URL(origin).host);
+      t.after(() => upstream.close());
+      await start(t, { servers: [upstream.url], upstream: { healthCheck: { ...CHECK, host } } });
+      assert.equal(await eventually('a check', () => received), host ?? new URL(upstream.url).host);
     }
   });
 
@@ -211,15 +214,16 @@ describe('health checks', { concurrency: true }, () => {
     // A check waits for a connection until its own timeout, or until `connectTimeout`.
     for (const checkTimeoutMs of [100, 500]) {
       let isBusy = false;
-      const { origin } = await startUpstream(t, (req, res) => {
+      const server = await startUpstream((req, res) => {
         if (req.url === CHECK.path) res.end();
         else isBusy = true;
       });
+      t.after(() => server.close());
       const clock = new VirtualClockForSockets();
       const healthCheck = { ...CHECK, timeoutMs: checkTimeoutMs };
       const limits = { maxConnections: 1, maxConnectionsPerClient: 1 };
       const upstream = { healthCheck, ...limits, connectTimeoutMs: 300 };
-      const { port, lines } = await start(t, { clock, servers: [origin], upstream });
+      const { port, lines } = await start(t, { clock, servers: [server.url], upstream });
       (await RawClient.open(t, port)).send(GET);
       await eventually('a request that uses the connection', () => isBusy);
 

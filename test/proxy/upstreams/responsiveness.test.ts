@@ -10,13 +10,9 @@ import type { DecideOptions, LimitSet, Outcome } from '../../../src/limiter/limi
 import type { LimitedRequest } from '../../../src/request/limited-request.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
-import {
-  route,
-  startProxyOnly,
-  startUpstream,
-  UPSTREAM,
-} from '../../support/instances/proxy.ts';
+import { route, startProxyOnly, UPSTREAM } from '../../support/instances/proxy.ts';
 import { noLimits } from '../../support/stand-ins/limit-set.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -28,11 +24,12 @@ const get = (path: string): string => `GET ${path} HTTP/1.1\r\nHost: h\r\n\r\n`;
  */
 async function startSite(t: TestContext) {
   let arrived = 0;
-  const { origin } = await startUpstream(t, (request, response) => {
+  const upstream = await startUpstream((request, response) => {
     arrived++;
     if (request.url === '/quick') response.end('ok');
     if (request.url === '/download') response.write('first part');
   });
+  t.after(() => upstream.close());
 
   const decided = Promise.withResolvers<Outcome>();
   const limits: LimitSet = {
@@ -50,10 +47,14 @@ async function startSite(t: TestContext) {
   const { clock, skip } = manualMonotonicClock();
   const metrics = new Metrics({ version: '1', clock });
   t.after(() => metrics.close());
-  metrics.declare({ routes: [], limits: [], upstreams: [{ name: 'main', servers: [origin] }] });
+  metrics.declare({
+    routes: [],
+    limits: [],
+    upstreams: [{ name: 'main', servers: [upstream.url] }],
+  });
   const atStart = metrics.totals();
   const events: RequestEvent[] = [];
-  const options = { servers: [origin], routes: [route({ limits })] };
+  const options = { servers: [upstream.url], routes: [route({ limits })] };
   const { gateway, port, snapshot } = await startProxyOnly(t, {
     ...options,
     clock,
@@ -91,7 +92,11 @@ async function startSite(t: TestContext) {
     },
     /** Adds the upstream `spare`, which an alternative route can use. */
     addSpare(): void {
-      const upstreams = ['main', 'spare'].map((name) => ({ ...UPSTREAM, name, servers: [origin] }));
+      const upstreams = ['main', 'spare'].map((name) => ({
+        ...UPSTREAM,
+        name,
+        servers: [upstream.url],
+      }));
       gateway.apply({ ...snapshot(options), upstreams });
     },
     /** Ends the wait in the queue, and waits until the request has reached the application. */

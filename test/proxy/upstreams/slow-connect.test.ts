@@ -21,14 +21,9 @@ import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts'
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { send } from '../../support/clients/http2-pool.ts';
-import {
-  SERVER,
-  startRawUpstream,
-  startUpstream,
-  UPSTREAM,
-} from '../../support/instances/proxy.ts';
+import { SERVER, startRawUpstream, UPSTREAM } from '../../support/instances/proxy.ts';
 import { failOnBug } from '../../support/stand-ins/error-log.ts';
-import { echo } from '../../support/stand-ins/upstream.ts';
+import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const CONNECT_MS = 400;
@@ -69,8 +64,9 @@ function slowServerAt(origin: string): UpstreamClientOptions {
 
 /** Connects to a slow server, and returns what Node.js has done with the first attempt. */
 async function firstAttempt(t: TestContext, changes: Partial<UpstreamClientOptions>) {
-  const upstream = await startUpstream(t, echo);
-  const origin = originOf({ ...slowServerAt(upstream.origin), ...changes });
+  const upstream = await startUpstream(echo);
+  t.after(() => upstream.close());
+  const origin = originOf({ ...slowServerAt(upstream.url), ...changes });
   const socket = openSocket({ ...origin, timeoutMs: PATIENCE_MS }, {}, DEPS, ignore, ignore);
   t.after(() => socket.destroy());
   return Promise.race([
@@ -80,8 +76,8 @@ async function firstAttempt(t: TestContext, changes: Partial<UpstreamClientOptio
 }
 
 test('a slow server is reached although its name also has an IPv6 address', async (t) => {
-  const { origin } = await startUpstream(t, echo);
-  const pool = new ConnectionPool(slowServerAt(origin), DEPS);
+  await using upstream = await startUpstream(echo);
+  const pool = new ConnectionPool(slowServerAt(upstream.url), DEPS);
   t.after(() => pool.close());
 
   assert.equal(await send(pool, 1), 'served');

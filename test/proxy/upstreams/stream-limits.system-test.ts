@@ -11,12 +11,8 @@ import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { fitServerToOpenFiles } from '../../../src/runtime/max-open-files.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import {
-  SERVER,
-  startProxyOnly,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { SERVER, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const UPGRADE = 'Connection: Upgrade\r\nUpgrade: websocket\r\n';
@@ -51,7 +47,7 @@ async function startProxied(t: TestContext, origin: string, options: ProxyOption
 /** Starts a gateway and an application with pages, WebSockets and event streams. */
 async function start(t: TestContext, options: ProxyOptions) {
   const eventStreams: ServerResponse[] = [];
-  const upstream = await startUpstream(t, ({ url }, response) => {
+  const upstream = await startUpstream(({ url }, response) => {
     if (url === '/') response.end('ok');
     else if (url === '/download') response.write('start');
     else {
@@ -59,11 +55,12 @@ async function start(t: TestContext, options: ProxyOptions) {
       eventStreams.push(response);
     }
   });
+  t.after(() => upstream.close());
   upstream.server.on('upgrade', ({ url }, socket) => {
     socket.on('error', () => {}).on('end', () => socket.end());
     socket.resume().write(url === '/socket' ? SWITCHING : 'HTTP/1.1 200 OK\r\n\r\nstart');
   });
-  return { ...(await startProxied(t, upstream.origin, options)), upstream, eventStreams };
+  return { ...(await startProxied(t, upstream.url, options)), upstream, eventStreams };
 }
 
 /** Starts an application that speaks HTTP/2 without TLS, and accepts WebSockets on that port. */

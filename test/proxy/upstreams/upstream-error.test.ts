@@ -5,12 +5,8 @@ import { describe, test } from 'node:test';
 import type { UpstreamError } from '../../../src/base/vocabulary/telemetry.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import {
-  respondWith,
-  startProxyOnly,
-  startRawUpstream,
-  startUpstream,
-} from '../../support/instances/proxy.ts';
+import { respondWith, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
@@ -142,8 +138,10 @@ describe('a failed request is logged with cause, server and hint', () => {
   });
 
   test('nothing is logged if another server has responded', async (t) => {
-    const { origin } = await startUpstream(t, (_req, res) => res.end());
-    const { port, event } = await startProxyOnly(t, { servers: ['http://127.0.0.1:9', origin] });
+    await using upstream = await startUpstream((_req, res) => res.end());
+    const { port, event } = await startProxyOnly(t, {
+      servers: ['http://127.0.0.1:9', upstream.url],
+    });
     for (const index of [0, 1]) {
       assert.equal((await rawRequest(t, port, GET)).status, 200);
       assert.equal((await event(index)).upstreamError, undefined);

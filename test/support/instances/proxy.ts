@@ -3,8 +3,7 @@
  * instance, use `startInProcess`.
  */
 import assert from 'node:assert/strict';
-import type { RequestListener, Server } from 'node:http';
-import { createServer } from 'node:http';
+import type { Server } from 'node:http';
 import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
 import { createServer as createNetServer } from 'node:net';
 import type { TestContext } from 'node:test';
@@ -153,25 +152,6 @@ export async function startProxyOnly(t: TestContext, options: ProxyOptions): Pro
       return event;
     },
   };
-}
-
-/** A real HTTP upstream. */
-export async function startUpstream(
-  t: TestContext,
-  listener: RequestListener,
-): Promise<{ origin: string; server: Server; sockets: Set<Socket> }> {
-  const server = createServer({ keepAliveTimeout: 60_000 }, listener);
-  const sockets = new Set<Socket>();
-  server.on('connection', (socket) => {
-    sockets.add(socket);
-    socket.on('close', () => sockets.delete(socket));
-  });
-  await listening(server);
-  t.after(() => {
-    server.close();
-    server.closeAllConnections();
-  });
-  return { origin: originOf(server), server, sockets };
 }
 
 /** An upstream that writes raw bytes, for responses that no HTTP library would send. */

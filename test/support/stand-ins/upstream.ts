@@ -13,10 +13,12 @@ export interface Upstream extends AsyncDisposable {
   readonly requests: number;
   /** Number of open connections. */
   readonly connections: number;
+  /** The open connections. */
+  readonly sockets: ReadonlySet<Socket>;
   close(): Promise<void>;
 }
 
-export type Handler = (request: IncomingMessage, response: ServerResponse) => void | Promise<void>;
+export type Handler = (request: IncomingMessage, response: ServerResponse) => unknown;
 
 const ok: Handler = (_request, response) => void response.end('ok\n');
 
@@ -30,7 +32,7 @@ export async function startUpstream(
   fixedPort = 0,
 ): Promise<Upstream> {
   let requests = 0;
-  let connections = 0;
+  const sockets = new Set<Socket>();
   const server = createServer({ keepAliveTimeout: 60_000 }, (message, response) => {
     requests++;
     void (async () => handler(message, response))().catch((error: unknown) =>
@@ -38,8 +40,8 @@ export async function startUpstream(
     );
   });
   server.on('connection', (socket: Socket) => {
-    connections++;
-    socket.on('close', () => connections--);
+    sockets.add(socket);
+    socket.on('close', () => sockets.delete(socket));
   });
   server.listen(fixedPort, host);
   await once(server, 'listening');
@@ -48,7 +50,8 @@ export async function startUpstream(
     if (!server.listening) return;
     const closed = once(server, 'close');
     server.close();
-    server.closeAllConnections();
+    // Unlike `closeAllConnections`, this also ends upgraded connections.
+    for (const socket of sockets) socket.destroy();
     await closed;
   };
   return {
@@ -59,8 +62,9 @@ export async function startUpstream(
       return requests;
     },
     get connections(): number {
-      return connections;
+      return sockets.size;
     },
+    sockets,
     close,
     [Symbol.asyncDispose]: close,
   };

@@ -8,7 +8,7 @@ import { describe, it } from 'node:test';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { request } from '../../../support/clients/http.ts';
 import { logLines, startInProcess } from '../../../support/instances/app.ts';
-import { startUpstream } from '../../../support/instances/proxy.ts';
+import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { systemClockWith } from '../../../support/time/system-clock-with.ts';
 
@@ -19,11 +19,12 @@ const EVENTS = { 'content-type': 'text/event-stream' };
 async function start(t: TestContext, limit: object = {}, log: object = {}) {
   let now = 1_000;
   const clock = systemClockWith({ monotonic: () => now });
-  const { origin, server } = await startUpstream(t, () => {});
+  const backend = await startUpstream(() => {});
+  t.after(() => backend.close());
   const app = await startInProcess(
     {
       log,
-      upstreams: { app: { servers: [origin] } },
+      upstreams: { app: { servers: [backend.url] } },
       routes: [{ upstream: 'app', limits: ['all', 'tenant'] }],
       limits: {
         all: { key: 'global', rate: '1000/1m' },
@@ -38,7 +39,7 @@ async function start(t: TestContext, limit: object = {}, log: object = {}) {
   async function call(tenant: string, path = '/', body = '', more: OutgoingHttpHeaders = {}) {
     const headers = { 'x-tenant': tenant, 'content-type': 'application/json', ...more };
     const method = body === '' ? 'GET' : 'POST';
-    const arrived = once(server, 'request');
+    const arrived = once(backend.server, 'request');
     const client = send({ port: app.port, host: '127.0.0.1', path, method, headers, agent: false });
     client.on('error', () => {}).end(body);
     const response = Promise.withResolvers<IncomingMessage>();
