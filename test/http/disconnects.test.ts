@@ -6,8 +6,9 @@ import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
-import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
+import { startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';
@@ -18,7 +19,7 @@ const UPLOAD = `POST / HTTP/1.1\r\nHost: h\r\nContent-Length: ${CONTENT.length}\
 
 describe('during a request', { concurrency: true }, () => {
   test('pipelining more than 64 KiB ends the connection and its request', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    await using upstream = await startRawUpstream((socket) => void socket.resume());
     const closed: ConnectionCloseReason[] = [];
     let permits = 0;
     const limits = limitSet(() => {
@@ -26,7 +27,7 @@ describe('during a request', { concurrency: true }, () => {
       return { ...UNLIMITED, charges: { settle: () => void permits-- } };
     });
     const { port, event, gateway } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       limits,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
@@ -63,8 +64,8 @@ describe('during a request', { concurrency: true }, () => {
   });
 
   test('a disconnect is detected before the upstream has accepted an upgrade', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startRawUpstream((socket) => void socket.resume());
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send('GET / HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
     await eventually('the request upstream', () => upstream.sockets.size === 1);
@@ -109,9 +110,9 @@ describe('an upload behind a complete response that is still being flushed', () 
 describe('a request body', () => {
   test('that arrives slower than the minimum rate gets a 408', async (t) => {
     const clock = new VirtualClock();
-    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    await using upstream = await startRawUpstream((socket) => void socket.resume());
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { minBodyRate: 100, requestTimeoutMs: 0, streamIdleTimeoutMs: 0 },
       upstream: { timeoutMs: 0 },
       clock,

@@ -4,8 +4,9 @@ import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
 import type { RunningProxy } from '../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
@@ -18,17 +19,18 @@ async function setup(
   t: TestContext,
 ): Promise<RunningProxy & { closed: ConnectionCloseReason[]; respond: () => void }> {
   const waiting: (() => void)[] = [];
-  const upstream = await startRawUpstream(t, (socket) => {
+  const upstream = await startRawUpstream((socket) => {
     socket.on(
       'data',
       () => void waiting.push(() => socket.write('HTTP/1.1 204 No Content\r\n\r\n')),
     );
   });
+  t.after(() => upstream.close());
   const closed: ConnectionCloseReason[] = [];
   const running = await startProxyOnly(t, {
     // After a pause of the process, new connections would count as idle, and close without a 503.
     clock: manualMonotonicClock().clock,
-    servers: [upstream.origin],
+    servers: [upstream.url],
     connectionBytes: LIMIT,
     telemetry: { connectionClosed: (reason) => void closed.push(reason) },
   });
@@ -87,7 +89,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
   });
 
   test('unread responses are included', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       const more = (): void => {
         while (socket.write(Buffer.alloc(65_536)));
       };
@@ -99,7 +101,7 @@ describe('when client connections exceed the memory limit', { concurrency: true 
     });
     const closed: ConnectionCloseReason[] = [];
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       // The connections and their read buffers, about 85 KB each, fit without the responses.
       connectionBytes: 2 * LIMIT,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
@@ -114,12 +116,12 @@ describe('when client connections exceed the memory limit', { concurrency: true 
   });
 
   test('read buffers of large responses are included', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.once('data', () => socket.write(`HTTP/1.1 200 OK\r\n\r\n${'x'.repeat(100_000)}`));
     });
     const closed: ConnectionCloseReason[] = [];
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       connectionBytes: LIMIT,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });
@@ -131,14 +133,14 @@ describe('when client connections exceed the memory limit', { concurrency: true 
   test('idle and upgraded connections are closed without a response', {
     skip: withoutSecondLoopback,
   }, async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       const response =
         'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n';
       socket.on('data', () => socket.write(response));
     });
     const closed: ConnectionCloseReason[] = [];
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       connectionBytes: 150_000,
       telemetry: { connectionClosed: (reason) => void closed.push(reason) },
     });

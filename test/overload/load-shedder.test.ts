@@ -12,7 +12,8 @@ import type { Service } from '../../src/proxy/service.ts';
 import { HttpConnection, request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, get, headers, POST, RawHttp2Client } from '../support/clients/raw-http2.ts';
-import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
+import { startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { systemClockWith } from '../support/time/system-clock-with.ts';
 
@@ -209,15 +210,16 @@ describe('LoadShedder', () => {
 
 /** Starts a gateway with two services, of which only the first sheds load. */
 async function startShedding(t: TestContext, connectionBytes = 1024 ** 3) {
-  const upstream = await startRawUpstream(t, (socket) =>
+  const upstream = await startRawUpstream((socket) =>
     socket.on('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n')),
   );
+  t.after(() => upstream.close());
   const memory = new DictatedMemory();
   const shed = { refused: 0, evicted: 0 };
   // The steps of shedding follow the clock of the gateway, which only the test moves.
   const clock = systemClockWith({ monotonic: () => memory.now });
   const running = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     trustedProxies: ['127.0.0.1'],
     server: { headersTimeoutMs: 0, keepAliveTimeoutMs: 0 },
     clock,

@@ -20,9 +20,9 @@ import { request } from '../support/clients/http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { MAIN_FILE, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
-import { startRawUpstream } from '../support/instances/proxy.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -161,7 +161,8 @@ async function startWithStalledNeighbors(t: TestContext): Promise<Gateway> {
 
   const redis = await startRedis();
   t.after(() => redis.stop());
-  const collector = await startRawUpstream(t, (socket) => socket.resume());
+  const collector = await startRawUpstream((socket) => socket.resume());
+  t.after(() => collector.close());
   const upstream = await startUpstream();
   t.after(() => upstream[Symbol.asyncDispose]());
 
@@ -171,7 +172,7 @@ async function startWithStalledNeighbors(t: TestContext): Promise<Gateway> {
   const probe = import.meta.resolve('./finished-requests-probe.ts');
   const gateway = await startAsChildProcess({
     program: [...writingToPipe, process.execPath, ...flags, '--import', probe, MAIN_FILE],
-    config: configOf(upstream.url, redis.url, collector.origin),
+    config: configOf(upstream.url, redis.url, collector.url),
   });
   t.after(() => gateway.kill9());
 

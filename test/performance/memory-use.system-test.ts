@@ -43,9 +43,10 @@ import {
 } from '../support/clients/raw-http2.ts';
 import { startInstance } from '../support/conformance/transport.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
-import { respondWith, startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { network } from '../support/peers/networks.ts';
 import { limitSet } from '../support/stand-ins/limit-set.ts';
+import { respondWith, startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
@@ -266,8 +267,8 @@ test('messages to a peer that does not read occupy little memory', async (t) => 
   const clock = new VirtualClock();
   const { transport } = await startInstance(network('tcp', { clock }));
   t.after(() => transport.stop());
-  const peer = await startRawUpstream(t, (socket) => void socket.pause());
-  const address = new URL(peer.origin).host;
+  await using peer = await startRawUpstream((socket) => void socket.pause());
+  const address = new URL(peer.url).host;
   const before = usedMemory().arrayBuffers;
   let most = 0;
   for (let i = 0; i < 2_000; i++) {
@@ -285,7 +286,7 @@ test('messages to a peer that does not read occupy little memory', async (t) => 
 
 test('uploads in small chunks occupy little more memory than their content', async (t) => {
   let received = 0;
-  const upstream = await startRawUpstream(t, (socket) => {
+  await using upstream = await startRawUpstream((socket) => {
     socket.on('data', (chunk) => {
       received += chunk.length;
     });
@@ -297,7 +298,7 @@ test('uploads in small chunks occupy little more memory than their content', asy
   const key = readFileSync(files.key, 'utf8');
   const certificates = [{ cert, key, hosts: [], validity: validityOf(cert) }];
   const tls = { ...defaultsOf(listenerTlsSettings.settings), certificates };
-  const { port } = await startProxyOnly(t, { servers: [upstream.origin], tls });
+  const { port } = await startProxyOnly(t, { servers: [upstream.url], tls });
   const ca = readFileSync(files.ca);
   const clients = Array.from({ length: 30 }, () => connect({ host: '127.0.0.1', port, ca }));
   for (const each of clients) {
@@ -348,12 +349,12 @@ test('the body of an HTTP/2 request in single bytes occupies little memory', asy
 });
 
 test('an HTTP/2 upstream cannot occupy much memory with a body in single bytes', async (t) => {
-  const upstream = await startRawUpstream(t, (socket) => {
+  await using upstream = await startRawUpstream((socket) => {
     const response = frame(FRAMES.settings, 0, 0) + headers(1, [':status', '200'], 0);
     socket.once('data', () => socket.write(response, 'latin1'));
   });
   const { port } = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     upstream: { http2: true },
   });
   const client = await RawHttp2Client.connect(t, port, '\0\x04\0\0\0\0');
@@ -386,12 +387,11 @@ const INCOMPLETE_INPUTS = {
 for (const [name, input] of Object.entries(INCOMPLETE_INPUTS)) {
   test(`an incomplete ${name} does not keep Node's buffer pool in memory`, async (t) => {
     const status = 'HTTP/1.1 204 No Content\r\n';
-    const upstream = await startRawUpstream(
-      t,
+    await using upstream = await startRawUpstream(
       respondWith((head) => (head.includes('/incomplete') ? status : `${status}\r\n`)),
     );
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { proxyProtocol: true },
       trustedProxies: ['127.0.0.1'],
     });

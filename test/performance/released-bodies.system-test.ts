@@ -15,8 +15,9 @@ import { openSession } from '../support/clients/node-http2.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import type { ProxyOptions } from '../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { limitSet, noLimits } from '../support/stand-ins/limit-set.ts';
+import { startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
@@ -166,23 +167,23 @@ async function startSluice(
   reason: Reason,
 ): Promise<Sluice> {
   const { clock, skip } = manualMonotonicClock();
-  const { origin } = await startRawUpstream(
-    t,
+  const server = await startRawUpstream(
     serve ?? ((socket) => socket.on('data', () => socket.write(OK))),
   );
+  t.after(() => server.close());
   const readsKey = reason === 'a key from the body';
   const upstream = readsKey ? {} : { requestBufferBytes: MAX_READ_BYTES };
 
   if (gateway !== undefined) {
     const body = { paths: ['user'], keyAndConditionPaths: [], isRequired: true };
     const limits = { ...(gateway.limits ?? noLimits), ...(readsKey ? { body } : {}) };
-    const options = { ...gateway, servers: [origin], upstream, limits, clock };
+    const options = { ...gateway, servers: [server.url], upstream, limits, clock };
     return { port: (await startProxyOnly(t, options)).port, skip };
   }
 
   const key = readsKey ? { key: 'body:user', whenMissing: 'deny' } : { key: 'ip' };
   const config = {
-    upstreams: { app: { servers: [origin], ...upstream } },
+    upstreams: { app: { servers: [server.url], ...upstream } },
     routes: [{ upstream: 'app', limits: ['logins'] }],
     limits: { logins: { ...key, rate: '1/1m', ...exhaustedLimit } },
   };

@@ -25,11 +25,11 @@ import { RawClient } from '../support/clients/raw-http.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { FROM_SOURCES, startAsChildProcess } from '../support/instances/gateway-process.ts';
-import { startRawUpstream } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
+import { startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 import type { Additions, Shape, Version } from './held-requests.ts';
@@ -151,9 +151,10 @@ const PLACES: readonly Place[] = [
     name: `while TLS connects to an ${version} upstream`,
     outlivesClient: true,
     start: async (t: TestContext) => {
-      const { origin } = await startRawUpstream(t, (socket) => socket.resume());
+      const server = await startRawUpstream((socket) => socket.resume());
+      t.after(() => server.close());
       const upstream = { http2: version === 'HTTP/2', connectTimeout: '1m' };
-      return { config: site(origin.replace('http', 'https'), READS_BODY, upstream) };
+      return { config: site(server.url.replace('http', 'https'), READS_BODY, upstream) };
     },
   })),
   {

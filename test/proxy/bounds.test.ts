@@ -6,8 +6,9 @@ import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
 import type { ConnectionCloseReason } from '../../src/base/vocabulary/telemetry.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
-import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -140,13 +141,13 @@ describe('limits of requests and connections', { concurrency: true }, () => {
   });
 
   test('ends an exchange without progress', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx')),
     );
     const { clock, skip } = manualMonotonicClock();
     const { port, event } = await startProxyOnly(t, {
       clock,
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { streamIdleTimeoutMs: 100 },
     });
     const raw = await RawClient.open(t, port);

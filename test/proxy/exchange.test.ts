@@ -6,13 +6,9 @@ import type { RequestDecision } from '../../src/limiter/deciding/request-decisio
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
-import {
-  respondWith,
-  route,
-  startProxyOnly,
-  startRawUpstream,
-} from '../support/instances/proxy.ts';
+import { route, startProxyOnly } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
+import { respondWith, startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -43,15 +39,14 @@ describe('decisions', { concurrency: true }, () => {
   });
 
   test('fields of the limiter replace fields of the upstream with the same name', async (t) => {
-    const upstream = await startRawUpstream(
-      t,
+    await using upstream = await startRawUpstream(
       respondWith(
         'HTTP/1.1 200 OK\r\nratelimit: theirs\r\nRATELIMIT: again\r\nX: 1\r\n' +
           'Content-Length: 0\r\n\r\n',
       ),
     );
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], limits });
     const { fields } = await rawRequest(t, port, GET);
     assert.deepEqual(values(fields, 'ratelimit'), ['ours']);
     assert.deepEqual(values(fields, 'x'), ['1']);

@@ -12,8 +12,9 @@ import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
 import type { ProxyOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../support/stand-ins/limit-set.ts';
+import { startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import type { Echoed } from '../support/stand-ins/upstream.ts';
 import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -168,7 +169,7 @@ test('forwards trailers', async (t) => {
 
 test('sends the whole body again in a retry', async (t) => {
   const bodies: number[] = [];
-  const broken = await startRawUpstream(t, (socket) => {
+  await using broken = await startRawUpstream((socket) => {
     let bytes = 0;
     socket.on('data', (chunk) => {
       bytes += chunk.length;
@@ -179,7 +180,7 @@ test('sends the whole body again in a retry', async (t) => {
   });
   await using upstream = await startUpstream(echo);
   const { port } = await startLimited(t, {
-    servers: [broken.origin, upstream.url],
+    servers: [broken.url, upstream.url],
     upstream: { retries: 1 },
   });
   const body = ofSize(1_000_000);

@@ -1,5 +1,6 @@
 /** The default time limits, in virtual time. */
 import assert from 'node:assert/strict';
+import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
@@ -9,7 +10,8 @@ import { serverSettings } from '../../src/config/schema/server.ts';
 import { upstreamSettings } from '../../src/config/schema/upstreams.ts';
 import { parseResponse, RawClient } from '../support/clients/raw-http.ts';
 import type { ProxyOptions, RunningProxy } from '../support/instances/proxy.ts';
-import { respondWith, startProxyOnly, startRawUpstream } from '../support/instances/proxy.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
+import { respondWith, startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { repeatUntil } from '../support/time/repeat-until.ts';
 
@@ -62,14 +64,14 @@ describe('with the default time limits', () => {
   test("an hour's upload, a response after 9 minutes and a 4-minute pause work", async (t) => {
     let received = 0;
     let respond: ((text: string) => void) | undefined;
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.on('data', (chunk) => {
         received += chunk.length;
         if (chunk.toString('latin1').endsWith('0\r\n\r\n'))
           respond = (text) => void socket.write(text);
       }),
     );
-    const { port, pass } = await start(t, [upstream.origin]);
+    const { port, pass } = await start(t, [upstream.url]);
     const raw = await RawClient.open(t, port);
     raw.send(UPLOAD);
     assert.equal(await upload(raw, pass, 60, 350_000, () => received), 60);
@@ -89,13 +91,13 @@ describe('with the default time limits', () => {
   ] as const) {
     test(`an upload of 1 KB/s ends after 6 minutes, ${when} the response begins`, async (t) => {
       let received = 0;
-      const upstream = await startRawUpstream(t, (socket) => {
+      await using upstream = await startRawUpstream((socket) => {
         socket.once('data', () => socket.write(early));
         socket.on('data', (chunk) => {
           received += chunk.length;
         });
       });
-      const { port, pass, event } = await start(t, [upstream.origin]);
+      const { port, pass, event } = await start(t, [upstream.url]);
       const raw = await RawClient.open(t, port);
       raw.send(UPLOAD);
       assert.ok((await upload(raw, pass, 60, 60_000, () => received)) <= 8);
@@ -106,13 +108,13 @@ describe('with the default time limits', () => {
 
   test('a server that stops reading an upload is given up after 2 minutes', async (t) => {
     let isPaused = false;
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => {
         socket.pause();
         isPaused = true;
       }),
     );
-    const { port, pass, event, events } = await start(t, [upstream.origin]);
+    const { port, pass, event, events } = await start(t, [upstream.url]);
     const raw = await RawClient.open(t, port);
     raw.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 100000000\r\n\r\n`);
     raw.socket.write(Buffer.alloc(20_000_000));
@@ -137,14 +139,14 @@ describe('with the default time limits', () => {
   test('a hanging server gets a probe every 10 seconds, also if clients give up', async (t) => {
     let hung = 0;
     let isHung = true;
-    const hanging = await startRawUpstream(t, (socket) =>
+    await using hanging = await startRawUpstream((socket) =>
       socket.on('data', () => {
         hung++;
         if (!isHung) socket.write(OK);
       }),
     );
-    const working = await startRawUpstream(t, respondWith(OK));
-    const { port, pass, events } = await start(t, [hanging.origin, working.origin]);
+    await using working = await startRawUpstream(respondWith(OK));
+    const { port, pass, events } = await start(t, [hanging.url, working.url]);
     /**
      * One request per second, whose client waits 5 s.
      * @returns how many the hanging server got
@@ -168,7 +170,7 @@ describe('with the default time limits', () => {
     assert.ok((await load(30)) >= 14);
     assert.ok((await load(40)) <= 5);
     const { status, upstreamError } = events.find((event) => event.status !== 200) ?? {};
-    assert.deepEqual([status, upstreamError?.server], [499, hanging.origin]);
+    assert.deepEqual([status, upstreamError?.server], [499, hanging.url]);
     isHung = false;
     await load(10);
     assert.equal(await load(20), 10);
@@ -177,14 +179,15 @@ describe('with the default time limits', () => {
   test('a request that loses its connection after 30 seconds is not repeated', async (t) => {
     let requests = 0;
     const sockets = new Set<{ destroy(): void }>();
-    const serve = (socket: Parameters<Parameters<typeof startRawUpstream>[1]>[0]): void => {
+    const serve = (socket: Socket): void => {
       socket.once('data', () => {
         requests++;
         sockets.add(socket);
       });
     };
-    const [a, b] = [await startRawUpstream(t, serve), await startRawUpstream(t, serve)];
-    const { port, pass, event } = await start(t, [a.origin, b.origin]);
+    await using a = await startRawUpstream(serve);
+    await using b = await startRawUpstream(serve);
+    const { port, pass, event } = await start(t, [a.url, b.url]);
     const raw = await RawClient.open(t, port);
     raw.send(GET);
     await eventually('the request', () => requests === 1);

@@ -5,8 +5,8 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { startInProcess } from '../../support/instances/app.ts';
-import { startRawUpstream } from '../../support/instances/proxy.ts';
 import { requireServer } from '../../support/servers/servers.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const SCRIPT = fileURLToPath(new URL('../../support/clients/vault_client.py', import.meta.url));
@@ -18,10 +18,10 @@ function json(text: string): string {
   );
 }
 
-test('Vault lists secrets', async (t) => {
+test('Vault lists secrets', async () => {
   requireServer('python3-hvac');
   // The server of Node.js does not support LIST.
-  const server = await startRawUpstream(t, (socket) => {
+  await using server = await startRawUpstream((socket) => {
     let received = '';
     socket.on('data', (chunk) => {
       received += chunk.toString();
@@ -30,7 +30,7 @@ test('Vault lists secrets', async (t) => {
     });
   });
   await using app = await startInProcess({
-    upstreams: { apis: { servers: [server.origin] } },
+    upstreams: { apis: { servers: [server.url] } },
     routes: [{ match: { method: ['LIST'] }, upstream: 'apis' }],
   });
   // The Python of Debian, which has this package.

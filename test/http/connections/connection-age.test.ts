@@ -14,7 +14,8 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -149,13 +150,13 @@ describe('an old HTTP/1.1 connection', { concurrency: true }, () => {
 
   test('carries a WebSocket', async (t) => {
     const upgrade = 'Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n';
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.once('data', () => {
         socket.write(`HTTP/1.1 101 Switching Protocols\r\n${upgrade}`);
         socket.pipe(socket);
       });
     });
-    const { port, expire } = await start(t, { servers: [upstream.origin] });
+    const { port, expire } = await start(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     await expire();
     client.send(`GET / HTTP/1.1\r\nHost: h\r\n${upgrade}`);

@@ -5,17 +5,18 @@ import { connect } from 'node:net';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { resetConnection } from '../../../src/http/connections/reset-connection.ts';
-import { startRawUpstream } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** Returns both ends of a TCP connection. The far end reads nothing until it is resumed. */
 async function openConnection(t: TestContext): Promise<{ near: Socket; far: Socket }> {
-  const { origin, sockets } = await startRawUpstream(t, () => {});
-  const near = connect(Number(new URL(origin).port), '127.0.0.1');
+  const upstream = await startRawUpstream(() => {});
+  t.after(() => upstream.close());
+  const near = connect(upstream.port, '127.0.0.1');
   t.after(() => near.destroy());
   await once(near, 'connect');
-  await eventually('the connection is accepted', () => sockets.size === 1);
-  const [far] = sockets;
+  await eventually('the connection is accepted', () => upstream.sockets.size === 1);
+  const [far] = upstream.sockets;
   assert.ok(far);
   return { near, far };
 }

@@ -15,7 +15,8 @@ import { listenerTlsSettings } from '../../../src/config/schema/tls.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
 import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 
 const START_OF_RESPONSE = 'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n';
 const MORE_THAN_SLUICE_BUFFERS = 'a'.repeat(70_000);
@@ -35,11 +36,12 @@ function listenerTls(): ListenerTls {
 
 /** Starts a gateway, and returns a client that has received the start of a streamed body. */
 async function startStream(t: TestContext, transport: 'TCP' | 'TLS') {
-  const upstream = await startRawUpstream(t, (socket) =>
+  const upstream = await startRawUpstream((socket) =>
     socket.once('data', () => socket.write(START_OF_RESPONSE)),
   );
+  t.after(() => upstream.close());
   const { gateway, port } = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     ...(transport === 'TLS' && { tls: listenerTls() }),
   });
 

@@ -23,8 +23,9 @@ import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts'
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { respondWith, SERVER, startRawUpstream, UPSTREAM } from '../../support/instances/proxy.ts';
+import { SERVER, UPSTREAM } from '../../support/instances/proxy.ts';
 import { failOnBug } from '../../support/stand-ins/error-log.ts';
+import { respondWith, startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -289,7 +290,7 @@ describe('a response', () => {
       ],
     ] as const;
     let pieces: readonly string[] = [];
-    const { origin } = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.setNoDelay();
       socket.on('data', async () => {
         for (const piece of pieces) {
@@ -300,7 +301,7 @@ describe('a response', () => {
         }
       });
     });
-    const pool = poolOf(origin);
+    const pool = poolOf(upstream.url);
     t.after(() => pool.close());
     const response = fc.record({ response: fc.constantFrom(...responses), at: fc.nat(60) });
     await fc.assert(
@@ -316,8 +317,8 @@ describe('a response', () => {
     );
   });
 
-  test('with a header larger than 64 KiB is an error', async (t) => {
-    const { origin, sockets } = await startRawUpstream(t, (socket) => {
+  test('with a header larger than 64 KiB is an error', async () => {
+    await using upstream = await startRawUpstream((socket) => {
       const more = (): void => {
         if (!socket.destroyed) socket.write(`X: ${'x'.repeat(1_000)}\r\n`, more);
       };
@@ -326,19 +327,19 @@ describe('a response', () => {
       );
     });
     assert.equal(
-      await transcript(poolOf(origin)),
+      await transcript(poolOf(upstream.url)),
       'response header larger than 64 KiB; longest field: Set-Cookie',
     );
-    await eventually('the connection to be closed', () => sockets.size === 0);
+    await eventually('the connection to be closed', () => upstream.sockets.size === 0);
   });
 });
 
 test('a body in single bytes pauses after a few parts, and then continues', async (t) => {
   let received = '';
-  const { origin } = await startRawUpstream(t, (socket) =>
+  await using upstream = await startRawUpstream((socket) =>
     socket.on('data', (data) => (received += data)),
   );
-  const pool = poolOf(origin);
+  const pool = poolOf(upstream.url);
   t.after(() => pool.close());
   const length = 1_000;
   let written = 0;
@@ -357,11 +358,10 @@ test('a body in single bytes pauses after a few parts, and then continues', asyn
 });
 
 test('a call that has ended does not affect the next request on its connection', async (t) => {
-  const { origin } = await startRawUpstream(
-    t,
+  await using upstream = await startRawUpstream(
     respondWith('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi'),
   );
-  const pool = poolOf(origin);
+  const pool = poolOf(upstream.url);
   t.after(() => pool.close());
   const first = send(pool);
   await first.transcript;
@@ -372,11 +372,10 @@ test('a call that has ended does not affect the next request on its connection',
 });
 
 test('the memory of a large request body is free once it cannot be sent again', async (t) => {
-  const { origin } = await startRawUpstream(
-    t,
+  await using upstream = await startRawUpstream(
     respondWith('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi'),
   );
-  const pool = poolOf(origin);
+  const pool = poolOf(upstream.url);
   t.after(() => pool.close());
   const sizeAfter = async (read: Buffer, from: number, to: number): Promise<number> => {
     const body = read.subarray(from, to);
@@ -398,7 +397,8 @@ test('the memory of a large request body is free once it cannot be sent again', 
     'another chunk may be in use',
   );
 
-  const silent = poolOf((await startRawUpstream(t, (socket) => socket.resume())).origin);
+  await using silentUpstream = await startRawUpstream((socket) => socket.resume());
+  const silent = poolOf(silentUpstream.url);
   const body = Buffer.alloc(60_000);
   const { call } = send(silent, { method: 'POST', body, length: body.length });
   await eventually(
@@ -411,8 +411,8 @@ test('the memory of a large request body is free once it cannot be sent again', 
 test('bytes that arrive before a request is sent are not its response', async (t) => {
   const clock = new VirtualClock();
   const responses = respondWith('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi');
-  const { origin, sockets } = await startRawUpstream(t, responses);
-  const pool = poolOf(origin, clock);
+  await using upstream = await startRawUpstream(responses);
+  const pool = poolOf(upstream.url, clock);
   t.after(() => pool.close());
   const ended: string[] = [];
   const next = async (): Promise<void> => void ended.push(await transcript(pool));
@@ -425,21 +425,25 @@ test('bytes that arrive before a request is sent are not its response', async (t
   await ends(1);
   // The clock does not advance, so this request is held.
   void next();
-  for (const socket of sockets) socket.write('HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nwrong');
-  await eventually('the end of the connection', () => sockets.size === 0 || ended.length === 2);
+  for (const socket of upstream.sockets)
+    socket.write('HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nwrong');
+  await eventually(
+    'the end of the connection',
+    () => upstream.sockets.size === 0 || ended.length === 2,
+  );
   await ends(2);
   assert.deepEqual(ended, ['200 Content-Length,2 hi end', 'connection closed before the response']);
 });
 
-test('a request waits for a free connection no longer than connectTimeout', async (t) => {
+test('a request waits for a free connection no longer than connectTimeout', async () => {
   const clock = new VirtualClock();
   let isReceived = false;
-  const { origin } = await startRawUpstream(t, (socket) =>
+  await using upstream = await startRawUpstream((socket) =>
     socket.once('data', () => {
       isReceived = true;
     }),
   );
-  const pool = poolOf(origin, clock);
+  const pool = poolOf(upstream.url, clock);
   void transcript(pool);
   await eventually('the request is sent', () => {
     clock.advance(0);
@@ -467,19 +471,19 @@ for (const [rule, settings, started] of [
   ['share the default of maxConnections', { maxConnections: undefined }, 1],
   ['each get maxConnectionsPerClient', { maxConnections: 8, maxConnectionsPerClient: 3 }, 3],
 ] as const) {
-  test(`the addresses of a name ${rule}`, async (t) => {
-    const { origin } = await startRawUpstream(t, () => {});
-    const pool = poolOf(origin, systemClock, { ...settings, addresses: () => 1_024 });
+  test(`the addresses of a name ${rule}`, async () => {
+    await using upstream = await startRawUpstream(() => {});
+    const pool = poolOf(upstream.url, systemClock, { ...settings, addresses: () => 1_024 });
     const calls = Array.from({ length: 4 }, () => send(pool).call);
     assert.equal(calls.filter(({ isWaiting }) => !isWaiting).length, started);
   });
 }
 
-test('maxConnectionsPerClient does not let one client fill the default pool', async (t) => {
-  const { origin } = await startRawUpstream(t, () => {});
+test('maxConnectionsPerClient does not let one client fill the default pool', async () => {
+  await using upstream = await startRawUpstream(() => {});
   // Each of these addresses gets 4 of the 1,024 connections.
   const settings = { maxConnections: undefined, maxConnectionsPerClient: 100 };
-  const pool = poolOf(origin, systemClock, { ...settings, addresses: () => 256 });
+  const pool = poolOf(upstream.url, systemClock, { ...settings, addresses: () => 256 });
 
   for (let i = 0; i < 4; i++) send(pool);
   assert.equal(pool.hasRoomFor('another client', false), true);
@@ -488,12 +492,15 @@ test('maxConnectionsPerClient does not let one client fill the default pool', as
 test('a TLS error right after a 101 is harmless if the handler drops the socket', async (t) => {
   const certificate = await createCertificates();
   t.after(() => certificate.remove());
-  const { origin } = await startRawUpstream(t, (socket) => {
+  await using upstream = await startRawUpstream((socket) => {
     const response =
       'HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: x\r\n\r\n';
     socket.once('data', () => socket.write(response));
   });
-  await using front = await startTlsFront({ target: Number(new URL(origin).port), certificate });
+  await using front = await startTlsFront({
+    target: Number(new URL(upstream.url).port),
+    certificate,
+  });
   front.restart({ step: 'first reply', action: 'alert' });
 
   const tls = { ca: undefined, cert: undefined, key: undefined, servername: undefined };

@@ -20,8 +20,9 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { route, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { route, startProxyOnly } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -64,8 +65,9 @@ async function start(
 /** An upstream that never responds. */
 async function silentUpstream(t: TestContext): Promise<{ origin: string; requests(): number }> {
   let count = 0;
-  const { origin } = await startRawUpstream(t, (socket) => socket.on('data', () => void count++));
-  return { origin, requests: () => count };
+  const upstream = await startRawUpstream((socket) => socket.on('data', () => void count++));
+  t.after(() => upstream.close());
+  return { origin: upstream.url, requests: () => count };
 }
 
 function streams(count: number): number[] {
@@ -283,8 +285,8 @@ describe('an HTTP/2 client cannot occupy much memory', () => {
   });
 
   test('by sending a body that the upstream does not accept', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => void socket.pause());
-    const { client, gateway } = await start(t, { servers: [upstream.origin] });
+    await using upstream = await startRawUpstream((socket) => void socket.pause());
+    const { client, gateway } = await start(t, { servers: [upstream.url] });
     client.send(headers(1, POST, 0));
     await eventually('the request', () => gateway.inFlight === 1);
     const piece = frame(FRAMES.data, 0, 1, 'x'.repeat(16_384));

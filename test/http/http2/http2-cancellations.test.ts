@@ -18,8 +18,9 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -80,14 +81,15 @@ async function hangingServer(t: TestContext) {
     streams.add(stream);
     stream.on('error', () => {}).on('close', () => streams.delete(stream));
   });
-  const upstream = await startRawUpstream(t, (socket) => void server.emit('connection', socket));
+  const upstream = await startRawUpstream((socket) => void server.emit('connection', socket));
+  t.after(() => upstream.close());
   return { ...upstream, streams };
 }
 
 describe('gRPC calls whose deadlines expire', () => {
   test('leave their connection and its other streams alone', async (t) => {
-    const { origin, streams, sockets } = await hangingServer(t);
-    const { client, warnings, skip, send, open } = await start(t, { servers: [origin] });
+    const { url, streams, sockets } = await hangingServer(t);
+    const { client, warnings, skip, send, open } = await start(t, { servers: [url] });
 
     // Each round leaves one long stream on the current connection to the server.
     const longIds: number[] = [];
@@ -118,8 +120,8 @@ describe('gRPC calls whose deadlines expire', () => {
   });
 
   test('may be reset by the server and by the client at the same time', async (t) => {
-    const { origin, streams } = await hangingServer(t);
-    const { client, warnings, send, open } = await start(t, { servers: [origin] });
+    const { url, streams } = await hangingServer(t);
+    const { client, warnings, send, open } = await start(t, { servers: [url] });
 
     for (let round = 1; round <= 12; round++) {
       const ids = await open(100);
@@ -133,13 +135,13 @@ describe('gRPC calls whose deadlines expire', () => {
 
   test('do not close the connection to a server that answers each with a PING', async (t) => {
     let server: Socket | undefined;
-    const { origin, sockets } = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       server ??= socket;
       socket.resume().write(frame(FRAMES.settings, 0, 0), 'latin1');
     });
     // The gateway has the whole message by the time that the limits allow the call.
     const limits = limitSet(async () => UNLIMITED);
-    const { gateway, events, open } = await start(t, { servers: [origin], limits });
+    const { gateway, events, open } = await start(t, { servers: [upstream.url], limits });
     const call = (id: number): string =>
       headers(id, [...CALL, 'content-length', '1'], 0) + frame(FRAMES.data, END_STREAM, id, 'x');
 
@@ -150,7 +152,7 @@ describe('gRPC calls whose deadlines expire', () => {
       await eventually('the end of the calls', () => gateway.inFlight === 0);
     }
     assert.doesNotMatch(JSON.stringify(events), /invalid HTTP\/2/);
-    assert.deepEqual([...sockets], [server]);
+    assert.deepEqual([...upstream.sockets], [server]);
   });
 
   test('make the gateway refuse new calls for a moment if they are too many', async (t) => {

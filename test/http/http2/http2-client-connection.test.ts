@@ -19,7 +19,8 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -124,7 +125,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
 
   test('forwards request bodies while the server does not read others', async (t) => {
     const peers: RawHttp2Client[] = [];
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       const peer = new RawHttp2Client(socket);
       peer.send(frame(FRAMES.settings, 0, 0));
       socket.on('data', function skipPreface() {
@@ -135,7 +136,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
         peers.push(peer);
       });
     });
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], upstream: http2 });
     const upload = async (body: string): Promise<RawClient> => {
       const client = await RawClient.open(t, port);
       client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
@@ -171,7 +172,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
   });
 
   test('joins small parts of a response that arrive together', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.write(frame(FRAMES.settings, 0, 0), 'latin1');
       const header = frame(FRAMES.headers, END_HEADERS, 1, headerBlock([':status', '200']));
       socket.once('data', () => socket.write(header + frame(FRAMES.data, 0, 1, 'first'), 'latin1'));
@@ -180,7 +181,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
           socket.write(frame(FRAMES.data, 0, 1, 'x').repeat(900) + frame(0, 1, 1), 'latin1');
       });
     });
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], upstream: http2 });
     const client = await RawClient.open(t, port);
     client.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
     await client.until((text) => text.includes('first'));
@@ -352,7 +353,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
   });
 
   test('rejects a response whose content begins before its header', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.write(frame(FRAMES.settings, 0, 0), 'latin1');
       const header = frame(FRAMES.headers, END_HEADERS, 1, headerBlock([':status', '200']));
       const response =
@@ -360,7 +361,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       socket.once('data', () => socket.write(response, 'latin1'));
     });
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: http2,
     });
     assert.equal((await rawRequest(t, port, get('/'))).status, 502);

@@ -8,8 +8,9 @@ import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { openPool, send } from '../../support/clients/http2-pool.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -18,7 +19,7 @@ const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 
 interface LimitedServer {
   readonly origin: string;
-  readonly sockets: Set<Socket>;
+  readonly sockets: ReadonlySet<Socket>;
   /** The size of each header and of all trailers that have arrived, by RFC 9113, 6.5.2. */
   readonly sizes: number[];
 }
@@ -38,8 +39,9 @@ async function startServer(t: TestContext, limit: number | undefined): Promise<L
       response.end(String(request.headers['x-name']));
     });
   });
-  const upstream = await startRawUpstream(t, (socket) => void server.emit('connection', socket));
-  return { origin: upstream.origin, sockets: upstream.sockets, sizes };
+  const upstream = await startRawUpstream((socket) => void server.emit('connection', socket));
+  t.after(() => upstream.close());
+  return { origin: upstream.url, sockets: upstream.sockets, sizes };
 }
 
 /** Returns a request with cookies, a length, a byte outside ASCII, and `bytes` of padding. */
@@ -124,7 +126,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     });
     const accepted: Socket[] = [];
     let isListening = false;
-    const { origin } = await startRawUpstream(t, (socket) => {
+    await using backend = await startRawUpstream((socket) => {
       if (isListening) server.emit('connection', socket);
       else accepted.push(socket.pause());
     });
@@ -133,7 +135,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
       arrived += 1;
       return UNLIMITED;
     });
-    const { port } = await startProxyOnly(t, { servers: [origin], upstream, limits });
+    const { port } = await startProxyOnly(t, { servers: [backend.url], upstream, limits });
 
     const responses = Array.from({ length: 4 }, () => rawRequest(t, port, padded(LIMIT / 2)));
     await eventually(
@@ -149,10 +151,10 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const server = createServer({ settings: { maxConcurrentStreams: 2 } }, (_, response) =>
       response.end(),
     );
-    const { origin } = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       server.emit('connection', socket);
     });
-    const pool = openPool(t, origin);
+    const pool = openPool(t, upstream.url);
 
     const results = await Promise.all(Array.from({ length: 5 }, () => send(pool, LIMIT / 2)));
     // A request that the server itself refuses has another cause.
@@ -172,11 +174,11 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
 
   test('sends a POST elsewhere if its connection closes before the settings', async (t) => {
     let hasClosed = false;
-    const closing = await startRawUpstream(t, (socket) => {
+    await using closing = await startRawUpstream((socket) => {
       hasClosed = true;
       socket.once('data', () => socket.end());
     });
-    const servers = [closing.origin, (await startServer(t, LIMIT)).origin];
+    const servers = [closing.url, (await startServer(t, LIMIT)).origin];
     const { port } = await startProxyOnly(t, { servers, upstream });
 
     while (!hasClosed) {

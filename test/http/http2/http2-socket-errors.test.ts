@@ -4,13 +4,13 @@ import { createServer } from 'node:http2';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { openPool, send } from '../../support/clients/http2-pool.ts';
-import { startRawUpstream } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 
 test('a request between the error of a socket and its close gets a new connection', async (t) => {
   const server = createServer((_request, response) => response.end());
-  const upstream = await startRawUpstream(t, (socket) => void server.emit('connection', socket));
+  await using upstream = await startRawUpstream((socket) => void server.emit('connection', socket));
   const connect = t.mock.method(Socket.prototype, 'connect');
-  const pool = openPool(t, upstream.origin);
+  const pool = openPool(t, upstream.url);
   assert.equal(await send(pool, 0), 'served');
   const socket = connect.mock.calls[0]?.this;
   assert.ok(socket instanceof Socket);

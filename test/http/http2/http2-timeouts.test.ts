@@ -16,7 +16,8 @@ import {
   uint32,
 } from '../../support/clients/raw-http2.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -47,9 +48,9 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   };
   for (const [what, text] of Object.entries(incomplete)) {
     test(`${what} has to be complete in time, also during other requests`, async (t) => {
-      const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+      await using upstream = await startRawUpstream((socket) => void socket.resume());
       const { client, gateway, events, skip } = await start(t, {
-        servers: [upstream.origin],
+        servers: [upstream.url],
         server: { headersTimeoutMs: 100 },
       });
       client.send(get(1));
@@ -92,9 +93,9 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   });
 
   test('a body that is too late gets a 408, and the connection stays open', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    await using upstream = await startRawUpstream((socket) => void socket.resume());
     const { client, gateway, event, skip } = await start(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { headersTimeoutMs: 100, requestTimeoutMs: 200 },
     });
     client.send(headers(1, POST, 0) + frame(FRAMES.data, 0, 1, 'half'));
@@ -140,10 +141,10 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   });
 
   test('a body that arrives slower than the minimum rate gets a 408', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    await using upstream = await startRawUpstream((socket) => void socket.resume());
     const clock = new VirtualClock();
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { minBodyRate: 100, requestTimeoutMs: 0, streamIdleTimeoutMs: 0 },
       upstream: { timeoutMs: 0 },
       clock,
@@ -169,11 +170,11 @@ describe('the time limits of HTTP/2 are those of HTTP/1.1', () => {
   });
 
   test('a response without progress is aborted alone', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx')),
     );
     const { client, event, gateway, skip } = await start(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { streamIdleTimeoutMs: 100 },
     });
     client.send(get(1));

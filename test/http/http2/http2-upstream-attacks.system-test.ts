@@ -14,7 +14,9 @@ import {
   RawHttp2Client,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import type { RawUpstream } from '../../support/stand-ins/raw-upstream.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
@@ -30,13 +32,10 @@ const http2 = { http2: true };
 const FAST: Clock = manualMonotonicClock().clock;
 
 /** An upstream that attacks on its first connection, and serves the others. */
-async function attacker(
-  t: TestContext,
-  attack: (socket: Socket) => void,
-): Promise<{ readonly origin: string; readonly sockets: Set<Socket> }> {
+async function attacker(t: TestContext, attack: (socket: Socket) => void): Promise<RawUpstream> {
   const server = createServer((_, response) => void response.end());
   let connections = 0;
-  return startRawUpstream(t, (socket) => {
+  const upstream = await startRawUpstream((socket) => {
     if (connections++ > 0) server.emit('connection', socket);
     else {
       socket.once('data', () => {
@@ -45,6 +44,8 @@ async function attacker(
       });
     }
   });
+  t.after(() => upstream.close());
+  return upstream;
 }
 
 /** Sends requests over HTTP/2, and resets them at once. */
@@ -66,9 +67,9 @@ test('aborted requests do not affect others on the same upstream connection', as
     if (request.url === '/slow') slow.push(response);
   });
   const slow: Http2ServerResponse[] = [];
-  const upstream = await startRawUpstream(t, (socket) => void server.emit('connection', socket));
+  await using upstream = await startRawUpstream((socket) => void server.emit('connection', socket));
   const { port, events } = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     upstream: http2,
     trustedProxies: ['127.0.0.1'],
   });
@@ -83,7 +84,7 @@ test('aborted requests do not affect others on the same upstream connection', as
 test('requests use another connection if the upstream does not read those before', async (t) => {
   const upstream = await attacker(t, (socket) => void socket.pause());
   const { port } = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     upstream: http2,
     trustedProxies: ['127.0.0.1'],
     clock: FAST,
@@ -96,9 +97,9 @@ test('requests use another connection if the upstream does not read those before
 });
 
 test('a few large requests do not pile up on a connection that is not read', async (t) => {
-  const upstream = await startRawUpstream(t, (socket) => void socket.pause().write(SETTINGS));
+  await using upstream = await startRawUpstream((socket) => void socket.pause().write(SETTINGS));
   const { port, gateway } = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     upstream: http2,
     server: { maxHeaderBytes: 300_000 },
     clock: FAST,
@@ -123,7 +124,7 @@ test('informational responses are dropped while the client does not read them', 
       hasReplied ||= chunk.includes('12345678');
     });
   });
-  const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
+  const { port } = await startProxyOnly(t, { servers: [upstream.url], upstream: http2 });
   const client = await RawClient.open(t, port);
   client.socket.pause();
   client.send(GET);
@@ -159,7 +160,7 @@ describe('an HTTP/2 upstream that floods its connection is disconnected', {
         socket.write(start + flood.repeat(2_100), 'latin1');
       });
       const { port } = await startProxyOnly(t, {
-        servers: [upstream.origin],
+        servers: [upstream.url],
         upstream: http2,
         clock: FAST,
       });

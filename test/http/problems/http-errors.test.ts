@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { rawRequest, values } from '../../support/clients/raw-http.ts';
-import { respondWith, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
+import { respondWith, startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 
 const get = (...fields: readonly string[]): string =>
   `GET / HTTP/1.1\r\nHost: h\r\n${fields.map((field) => `${field}\r\n`).join('')}\r\n`;
@@ -63,10 +64,10 @@ describe('responses of the application', { concurrency: true }, () => {
     field: string,
   ): Promise<Record<string, string>> => {
     const upstream = await startRawUpstream(
-      t,
       respondWith(`HTTP/1.1 200 OK\r\n${field}Content-Length: 0\r\n\r\n`),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+    t.after(() => upstream.close());
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], limits });
     return corsOf((await rawRequest(t, port, get(ORIGIN))).fields);
   };
 

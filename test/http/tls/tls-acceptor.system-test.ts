@@ -22,10 +22,11 @@ import type { Certificates } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { tlsWith } from '../../support/inputs/listener-tls.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -495,7 +496,7 @@ describe('a TLS listener', () => {
   });
 
   it('tunnels WebSockets', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.once('data', () => {
         socket.write(
           'HTTP/1.1 101 Switching Protocols\r\n' +
@@ -504,7 +505,7 @@ describe('a TLS listener', () => {
         socket.pipe(socket);
       });
     });
-    const { port } = await start(t, { servers: [upstream.origin] });
+    const { port } = await start(t, { servers: [upstream.url] });
     const client = new RawClient(await handshake(t, port));
     client.send('GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
     await client.until((text) => text.endsWith('hello'));

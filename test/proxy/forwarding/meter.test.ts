@@ -7,8 +7,9 @@ import { test } from 'node:test';
 import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import { respondWith, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
+import { respondWith, startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -62,20 +63,18 @@ test('a meter follows the response and changes it', async (t) => {
 });
 
 test('settling knows whether the server may still process the request', async (t) => {
-  const silent = await startRawUpstream(t, () => {});
-  const closing = await startRawUpstream(
-    t,
+  await using silent = await startRawUpstream(() => {});
+  await using closing = await startRawUpstream(
     (socket) => void socket.on('data', () => socket.destroy()),
   );
-  const partial = await startRawUpstream(
-    t,
+  await using partial = await startRawUpstream(
     respondWith('HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabc'),
   );
   const cases = [
-    [silent.origin, ['settle true']],
-    [closing.origin, ['settle false']],
+    [silent.url, ['settle true']],
+    [closing.url, ['settle false']],
     ['http://127.0.0.1:9', ['settle false']],
-    [partial.origin, ['begin 200', 'settle false']],
+    [partial.url, ['begin 200', 'settle false']],
   ] as const;
   for (const [origin, expected] of cases) {
     const { decision, events } = metered();
@@ -85,7 +84,7 @@ test('settling knows whether the server may still process the request', async (t
     });
     const client = await RawClient.open(t, gateway.port);
     client.send(GET);
-    if (origin === silent.origin) await eventually('the request', () => silent.sockets.size > 0);
+    if (origin === silent.url) await eventually('the request', () => silent.sockets.size > 0);
     else await eventually('a response', () => client.text !== '');
     client.socket.destroy();
     await eventually('the end', () => events.at(-1)?.startsWith('settle') === true);

@@ -2,13 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import {
-  respondWith,
-  route,
-  startProxyOnly,
-  startRawUpstream,
-} from '../../support/instances/proxy.ts';
+import { route, startProxyOnly } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet, noLimits } from '../../support/stand-ins/limit-set.ts';
+import { respondWith, startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -53,15 +49,14 @@ describe('edge cases of HTTP', () => {
   });
 
   test('hop-by-hop fields of the response are not forwarded', async (t) => {
-    const upstream = await startRawUpstream(
-      t,
+    await using upstream = await startRawUpstream(
       respondWith(
         'HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: keep-alive, X-Hop\r\n' +
           'Keep-Alive: timeout=77\r\nX-Hop: 1\r\nX-End: 2\r\n' +
           'Proxy-Authenticate: Basic\r\nUpgrade: foo\r\nTE: x\r\n\r\nok',
       ),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const { fields, body } = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(body, 'ok');
     for (const name of ['x-hop', 'proxy-authenticate', 'upgrade', 'te'])
@@ -220,8 +215,10 @@ describe('edge cases of HTTP', () => {
     ['a valid header and a malformed body', 'Transfer-Encoding: chunked\r\n'],
   ] as const) {
     test(`a response with ${name} becomes a 502`, async (t) => {
-      const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 200 OK\r\n${head}\r\nok`));
-      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+      await using upstream = await startRawUpstream(
+        respondWith(`HTTP/1.1 200 OK\r\n${head}\r\nok`),
+      );
+      const { port } = await startProxyOnly(t, { servers: [upstream.url] });
       const response = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
       assert.equal(response.status, 502);
       assert.deepEqual(values(response.fields, 'content-type'), ['application/problem+json']);
@@ -235,11 +232,10 @@ describe('edge cases of HTTP', () => {
       '/204': 'HTTP/1.1 204 No Content\r\nX: 1\r\n\r\n',
       '/304': 'HTTP/1.1 304 Not Modified\r\nContent-Length: 50\r\nETag: y\r\n\r\n',
     };
-    const upstream = await startRawUpstream(
-      t,
+    await using upstream = await startRawUpstream(
       respondWith((head) => answers[head.split(' ')[1] ?? ''] ?? ''),
     );
-    const { port, events } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port, events } = await startProxyOnly(t, { servers: [upstream.url] });
     const head = await rawRequest(t, port, 'HEAD /head HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.deepEqual(
       [head.status, values(head.fields, 'content-length'), values(head.fields, 'etag'), head.body],
@@ -269,14 +265,13 @@ describe('edge cases of HTTP', () => {
   });
 
   test('103 Early Hints precede the response for HTTP/1.1 clients, not HTTP/1.0', async (t) => {
-    const upstream = await startRawUpstream(
-      t,
+    await using upstream = await startRawUpstream(
       respondWith(
         'HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\nConnection: x\r\n\r\n' +
           'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok',
       ),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     const text = await client.until((all) => all.endsWith('ok'));
@@ -289,14 +284,13 @@ describe('edge cases of HTTP', () => {
   });
 
   test('response trailers are forwarded, without fields that belong in the header', async (t) => {
-    const upstream = await startRawUpstream(
-      t,
+    await using upstream = await startRawUpstream(
       respondWith(
         'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Sum\r\n\r\n2\r\nok\r\n' +
           '0\r\nX-Sum: 7\r\nHost: evil\r\nSet-Cookie: a=b\r\nAuthorization: c\r\n\r\n',
       ),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.1\r\nHost: h\r\nTE: trailers\r\nConnection: TE\r\n\r\n');
     const text = await client.until((all) => all.includes('\r\n0\r\n') && all.endsWith('\r\n\r\n'));
@@ -477,7 +471,7 @@ describe('edge cases of HTTP', () => {
   });
 
   test('Via is added only to responses, and Date only if it is missing', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       respondWith((head) => {
         const body = JSON.stringify(head);
         const date = head.includes(' /dated ') ? 'Date: Thu, 01 Jan 1970 00:00:00 GMT\r\n' : '';
@@ -487,7 +481,7 @@ describe('edge cases of HTTP', () => {
         );
       })(socket),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const dated = await rawRequest(
       t,
       port,
@@ -501,13 +495,12 @@ describe('edge cases of HTTP', () => {
   });
 
   test('an HTTP/1.0 client gets a body that ends with the connection, not chunks', async (t) => {
-    const upstream = await startRawUpstream(
-      t,
+    await using upstream = await startRawUpstream(
       respondWith(
         'HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n3\r\ndef\r\n0\r\n\r\n',
       ),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     client.send('GET / HTTP/1.0\r\n\r\n');
     const text = await client.closed();
@@ -520,8 +513,9 @@ describe('edge cases of HTTP', () => {
       ['200 OK\r\nContent-Length: 0', 'keep-alive'],
       ['304 Not Modified', 'close'],
     ] as const) {
-      const upstream = await startRawUpstream(t, respondWith(`HTTP/1.1 ${head}\r\n\r\n`));
-      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+      const upstream = await startRawUpstream(respondWith(`HTTP/1.1 ${head}\r\n\r\n`));
+      t.after(() => upstream.close());
+      const { port } = await startProxyOnly(t, { servers: [upstream.url] });
       const { fields } = await rawRequest(
         t,
         port,
@@ -532,10 +526,10 @@ describe('edge cases of HTTP', () => {
   });
 
   test('a body that ends with the upstream connection is forwarded completely', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\n\r\nall of it'));
     });
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const response = await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n');
     assert.equal(response.body, 'all of it');
   });
@@ -659,13 +653,13 @@ describe('edge cases of HTTP', () => {
 
   test('a small body is written together with its header, in both directions', {}, async (t) => {
     const pieces: string[] = [];
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.on('data', (chunk) => {
         pieces.push(chunk.toString('latin1'));
         socket.write('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok');
       });
     });
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     const got: string[] = [];
     client.socket.on('data', (chunk) => got.push(chunk.toString('latin1')));

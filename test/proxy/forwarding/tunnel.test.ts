@@ -9,8 +9,9 @@ import { WebSocket, WebSocketServer } from 'ws';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Tunnel } from '../../../src/proxy/forwarding/tunnel.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { DENIED, limitSet } from '../../support/stand-ins/limit-set.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import type { Echoed } from '../../support/stand-ins/upstream.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -103,9 +104,9 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('the limiter decides before the upgrade', async (t) => {
     let connections = 0;
-    const upstream = await startRawUpstream(t, () => connections++);
+    await using upstream = await startRawUpstream(() => connections++);
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       limits: limitSet(async () => DENIED),
     });
     const raw = await RawClient.open(t, port);
@@ -119,7 +120,7 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('other protocols work too, with the fields of Sluice and early bytes', async (t) => {
     const heads: string[] = [];
-    const upstream = await startRawUpstream(t, (socket) => {
+    await using upstream = await startRawUpstream((socket) => {
       socket.once('data', (chunk) => {
         heads.push(chunk.toString());
         socket.write(`${SWITCHED}early from upstream;`);
@@ -127,7 +128,7 @@ describe('upgrades', { concurrency: true }, () => {
       });
     });
     const limits = limitSet(() => ({ ...UNLIMITED, headers: ['RateLimit', 'ours'] }));
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin], limits });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url], limits });
     const raw = await RawClient.open(t, port);
     raw.send(`${UPGRADE}early from client`);
     const text = await raw.until((all) => all.includes('echo early from client;'));
@@ -145,10 +146,10 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('a tunnel that the upstream closes ends for the client after its last byte', async (t) => {
     const last = 'x'.repeat(300_000);
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => socket.end(SWITCHED + last)),
     );
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     await raw.until((text) => text.endsWith('x') && text.length > 300_000);
@@ -172,8 +173,8 @@ describe('upgrades', { concurrency: true }, () => {
       },
     });
     upstream.push(null);
-    const listener = await startRawUpstream(t, () => {});
-    const raw = await RawClient.open(t, Number(new URL(listener.origin).port));
+    await using listener = await startRawUpstream(() => {});
+    const raw = await RawClient.open(t, Number(new URL(listener.url).port));
     await eventually('the connection', () => listener.sockets.size === 1);
     const [client = assert.fail()] = listener.sockets;
     const context = { memory: { added: () => {} } } as never;
@@ -193,10 +194,10 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('a client that disconnects closes the upstream side of the tunnel', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
-    const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(UPGRADE);
     await raw.until((text) => text.includes('101'));
@@ -261,10 +262,10 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('a POST with Content-Length: 0 is upgraded, as that of kubectl exec', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => socket.end(`${SWITCHED}done`)),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     client.send(`${UPGRADE.replace('GET', 'POST').slice(0, -2)}${withLength('')}`);
     const { status, body } = parseResponse(await client.closed());
@@ -283,13 +284,13 @@ describe('upgrades', { concurrency: true }, () => {
   for (const [name, { method, response }] of Object.entries(refusals)) {
     test(`an upgrade refused with ${name} closes its upstream connection normally`, async (t) => {
       let ending: string | undefined;
-      const upstream = await startRawUpstream(t, (socket) => {
+      await using upstream = await startRawUpstream((socket) => {
         socket.once('data', () => socket.write(`HTTP/1.1 ${response}`));
         socket.on('end', () => (ending ??= 'close')).on('error', () => (ending ??= 'reset'));
       });
       // No timer runs, so the pool closes no idle connection.
       const clock = { ...manualMonotonicClock().clock, after: NEVER, every: NEVER };
-      const { port } = await startProxyOnly(t, { servers: [upstream.origin], clock });
+      const { port } = await startProxyOnly(t, { servers: [upstream.url], clock });
       const client = await RawClient.open(t, port);
       client.send(UPGRADE.replace('GET', method));
       await eventually('the end of the upstream connection', () => ending !== undefined);
@@ -298,17 +299,17 @@ describe('upgrades', { concurrency: true }, () => {
   }
 
   test('a 101 without an upgrade request becomes a 502', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     assert.equal((await rawRequest(t, port, 'GET / HTTP/1.1\r\nHost: h\r\n\r\n')).status, 502);
   });
 
   test('a slow reader on one side of a tunnel causes backpressure on the other', async (t) => {
     let written = 0;
     const block = Buffer.alloc(65_536);
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => {
         socket.write(SWITCHED);
         const push = (): void => {
@@ -319,7 +320,7 @@ describe('upgrades', { concurrency: true }, () => {
         push();
       }),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.socket.pause();
     raw.send(UPGRADE);
@@ -339,7 +340,7 @@ describe('upgrades', { concurrency: true }, () => {
   for (const sender of ['client', 'upstream'] as const) {
     test(`what the ${sender} sends into a tunnel causes checks of the memory`, async (t) => {
       const flood = Buffer.alloc(32_000_000);
-      const upstream = await startRawUpstream(t, (socket) =>
+      await using upstream = await startRawUpstream((socket) =>
         socket.once('data', () => {
           socket.pause().write(SWITCHED);
           if (sender === 'upstream') socket.write(flood);
@@ -347,7 +348,7 @@ describe('upgrades', { concurrency: true }, () => {
       );
       const closed: string[] = [];
       const { port } = await startProxyOnly(t, {
-        servers: [upstream.origin],
+        servers: [upstream.url],
         // Without ticks, only received bytes cause a check.
         clock: { ...manualMonotonicClock().clock, every: NEVER },
         connectionBytes: 40_000,
@@ -367,7 +368,7 @@ describe('upgrades', { concurrency: true }, () => {
 
   test('after an eviction, the other tunnels of its address wait for the next iteration', async (t) => {
     const servers: Socket[] = [];
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => {
         servers.push(socket);
         socket.pause().write(SWITCHED);
@@ -376,7 +377,7 @@ describe('upgrades', { concurrency: true }, () => {
     let heldTasks: (() => void)[] | undefined;
     const closed: string[] = [];
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       clock: {
         ...manualMonotonicClock().clock,
         endOfIteration: (task) => void (heldTasks?.push(task) ?? setImmediate(task)),
@@ -410,11 +411,11 @@ describe('upgrades', { concurrency: true }, () => {
   });
 
   test('an idle tunnel is closed after the timeout', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.on('data', () => socket.write(SWITCHED)),
     );
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       server: { streamIdleTimeoutMs: 150 },
     });
     const raw = await RawClient.open(t, port);

@@ -6,8 +6,9 @@ import { describe, test } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
-import { respondWith, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { respondWith, startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
@@ -37,9 +38,9 @@ describe('upstream failures', () => {
   });
 
   test('an upstream that is too slow causes a 504, and its connection is closed', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) => void socket.resume());
+    await using upstream = await startRawUpstream((socket) => void socket.resume());
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: { timeoutMs: 100 },
     });
     const response = await rawRequest(t, port, GET);
@@ -74,10 +75,10 @@ describe('upstream failures', () => {
     ['without either', 'HTTP/1.1 200 OK\r\n\r\nhalf', 'resetAndDestroy'],
   ] as const) {
     test(`a crash in the middle of a body ${name} truncates the message`, async (t) => {
-      const upstream = await startRawUpstream(t, (socket) =>
+      await using upstream = await startRawUpstream((socket) =>
         socket.once('data', () => socket.write(answer)),
       );
-      const { port, event } = await startProxyOnly(t, { servers: [upstream.origin] });
+      const { port, event } = await startProxyOnly(t, { servers: [upstream.url] });
       const raw = await RawClient.open(t, port);
       raw.send(GET);
       await raw.until((text) => text.includes('half'));
@@ -93,12 +94,12 @@ describe('upstream failures', () => {
   }
 
   test('an HTTP/1.0 client gets a reset, because a close looks like a full body', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () =>
         socket.write('HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n'),
       ),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send('GET / HTTP/1.0\r\n\r\n');
     await raw.until((text) => text.includes('half'));
@@ -109,11 +110,11 @@ describe('upstream failures', () => {
   });
 
   test('a body that stalls is aborted after the body timeout', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf')),
     );
     const { port, event } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: { bodyTimeoutMs: 100 },
     });
     const raw = await RawClient.open(t, port);
@@ -177,19 +178,19 @@ describe('upstream failures', () => {
 
   test('after a connection breaks, a GET is retried, a POST or PATCH never', async (t) => {
     let seen = 0;
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.on('data', () => {
         seen++;
         socket.destroy();
       }),
     );
-    const other = await startRawUpstream(t, (socket) =>
+    await using other = await startRawUpstream((socket) =>
       socket.on('data', () => {
         seen++;
         socket.destroy();
       }),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin, other.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url, other.url] });
     assert.equal((await rawRequest(t, port, POST)).status, 502);
     assert.equal(seen, 1, 'the POST was sent once');
     assert.equal((await rawRequest(t, port, POST.replace('POST', 'PATCH'))).status, 502);
@@ -206,7 +207,7 @@ describe('upstream failures', () => {
     ] as const) {
       // Responds to the first request of each connection, and closes it on the second.
       const seen: string[] = [];
-      const upstream = await startRawUpstream(t, (socket: Socket) => {
+      const upstream = await startRawUpstream((socket: Socket) => {
         let count = 0;
         socket.on('data', (chunk) => {
           seen.push(chunk.toString('latin1').split(' ')[0] ?? '');
@@ -214,8 +215,9 @@ describe('upstream failures', () => {
           else socket.destroy();
         });
       });
+      t.after(() => upstream.close());
       const { port } = await startProxyOnly(t, {
-        servers: [upstream.origin],
+        servers: [upstream.url],
         upstream: { retries: 0 },
       });
       assert.equal((await rawRequest(t, port, GET)).status, 200);
@@ -232,14 +234,14 @@ describe('upstream failures', () => {
       return { cancel: () => {} };
     };
     let isClosed = false;
-    const upstream = await startRawUpstream(t, (socket: Socket) => {
+    await using upstream = await startRawUpstream((socket: Socket) => {
       socket.on('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok'));
       socket.on('close', () => {
         isClosed = true;
       });
     });
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       clock: { ...manualMonotonicClock().clock, every },
     });
     assert.equal((await rawRequest(t, port, POST)).status, 200);
@@ -250,14 +252,14 @@ describe('upstream failures', () => {
 
   test('a request is not retried once its response has begun', async (t) => {
     let seen = 0;
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.on('data', () => {
         seen++;
         socket.end('HTTP/1.1 200 OK\r\nContent-Le');
       }),
     );
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin, DEAD],
+      servers: [upstream.url, DEAD],
       upstream: { retries: 3 },
     });
     for (let i = 0; i < 2; i++) assert.equal((await rawRequest(t, port, GET)).status, 502);
@@ -268,7 +270,7 @@ describe('upstream failures', () => {
     const ejected: string[] = [];
     let healthy = false;
     let requests = 0;
-    const flaky = await startRawUpstream(t, (socket) =>
+    await using flaky = await startRawUpstream((socket) =>
       socket.on('data', () => {
         requests++;
         if (healthy) socket.write('HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nflaky');
@@ -285,12 +287,12 @@ describe('upstream failures', () => {
       // Otherwise, connections that are opened right after the clock has skipped an hour count as
       // idle for that long.
       server: { headersTimeoutMs: 0, requestTimeoutMs: 0, keepAliveTimeoutMs: 0 },
-      servers: [flaky.origin, steady.url],
+      servers: [flaky.url, steady.url],
       upstream: { ejectAfter: 2, ejectForMs: 3_600_000, retries: 0 },
       telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
     });
     for (let i = 0; i < 4; i++) await rawRequest(t, port, GET);
-    assert.deepEqual(ejected, [flaky.origin]);
+    assert.deepEqual(ejected, [flaky.url]);
     assert.equal(requests, 2);
     for (let i = 0; i < 4; i++) assert.equal((await rawRequest(t, port, GET)).body, 'steady');
     assert.equal(requests, 2, 'no requests while ejected');
@@ -308,10 +310,11 @@ describe('upstream failures', () => {
   ] as const) {
     test(`a server that refuses an upgrade ${how} is not ejected`, async (t) => {
       const listener = (socket: Socket): void => void socket.once('data', () => refuse(socket));
-      const upstreams = [await startRawUpstream(t, listener), await startRawUpstream(t, listener)];
+      await using a = await startRawUpstream(listener);
+      await using b = await startRawUpstream(listener);
       const ejected: string[] = [];
       const { port } = await startProxyOnly(t, {
-        servers: upstreams.map(({ origin }) => origin),
+        servers: [a.url, b.url],
         upstream: { ejectAfter: 1, timeoutMs },
         telemetry: { upstreamEjected: (_upstream, server) => void ejected.push(server) },
       });
@@ -338,14 +341,14 @@ describe('upstream failures', () => {
 
   test('the last server is never ejected', async (t) => {
     let requests = 0;
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.on('data', () => {
         requests++;
         socket.end('nonsense\r\n\r\n');
       }),
     );
     const { port } = await startProxyOnly(t, {
-      servers: [upstream.origin],
+      servers: [upstream.url],
       upstream: { ejectAfter: 1 },
     });
     for (let i = 0; i < 3; i++) assert.equal((await rawRequest(t, port, GET)).status, 502);
@@ -355,14 +358,15 @@ describe('upstream failures', () => {
   test('the response of a server that rejects an upload and closes gets through', async (t) => {
     const heads = ['Content-Length: 2', 'Connection: close'];
     for (const [i, head] of heads.entries()) {
-      const upstream = await startRawUpstream(t, (socket) => {
+      const upstream = await startRawUpstream((socket) => {
         socket.once('data', () => {
           socket.pause();
           // Closing with unread data resets the connection.
           socket.write(`HTTP/1.1 401 Unauthorized\r\n${head}\r\n\r\nno`, () => socket.destroy());
         });
       });
-      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+      t.after(() => upstream.close());
+      const { port } = await startProxyOnly(t, { servers: [upstream.url] });
       const upload = async (): Promise<string> => {
         const raw = await RawClient.open(t, port);
         raw.send(
@@ -380,12 +384,12 @@ describe('upstream failures', () => {
   });
 
   test('a response before the end of the request is forwarded', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () =>
         socket.write('HTTP/1.1 413 Too Large\r\nContent-Length: 3\r\nConnection: close\r\n\r\nbig'),
       ),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const raw = await RawClient.open(t, port);
     raw.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 1000000\r\n\r\n${'x'.repeat(50_000)}`);
     const response = parseResponse(await raw.until((text) => text.endsWith('big')));
@@ -395,11 +399,10 @@ describe('upstream failures', () => {
   });
 
   test('extra bytes close the connection and do not become the next response', async (t) => {
-    const upstream = await startRawUpstream(
-      t,
+    await using upstream = await startRawUpstream(
       respondWith(`${KEPT}Content-Length: 2\r\n\r\nok${KEPT}Content-Length: 6\r\n\r\npoison`),
     );
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     for (let i = 0; i < 3; i++) {
       assert.equal((await rawRequest(t, port, GET)).body, 'ok');
       await eventually('the connection to be closed', () => upstream.sockets.size === 0);
@@ -412,11 +415,9 @@ describe('upstream failures', () => {
       '204 No Content\r\nTransfer-Encoding: chunked',
       '304 Not Modified\r\nTransfer-Encoding: chunked',
     ]) {
-      const upstream = await startRawUpstream(
-        t,
-        respondWith(`${KEPT.replace('200 OK', head)}\r\n`),
-      );
-      const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+      const upstream = await startRawUpstream(respondWith(`${KEPT.replace('200 OK', head)}\r\n`));
+      t.after(() => upstream.close());
+      const { port } = await startProxyOnly(t, { servers: [upstream.url] });
       assert.equal((await rawRequest(t, port, GET)).status, Number(head.slice(0, 3)));
       await eventually(
         `the connection to be closed after ${head}`,
@@ -426,8 +427,10 @@ describe('upstream failures', () => {
   });
 
   test('data on an idle connection does not become the next response', async (t) => {
-    const upstream = await startRawUpstream(t, respondWith(`${KEPT}Content-Length: 2\r\n\r\nok`));
-    const { port } = await startProxyOnly(t, { servers: [upstream.origin] });
+    await using upstream = await startRawUpstream(
+      respondWith(`${KEPT}Content-Length: 2\r\n\r\nok`),
+    );
+    const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     await rawRequest(t, port, GET);
     for (const socket of upstream.sockets) socket.write(`${KEPT}Content-Length: 6\r\n\r\npoison`);
     await eventually('the connection to be dropped', () => upstream.sockets.size === 0);

@@ -7,7 +7,8 @@ import { describe, test } from 'node:test';
 import type { RawResponse } from '../../support/clients/raw-http.ts';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
@@ -61,7 +62,7 @@ describe('connections to a server', { concurrency: true }, () => {
   });
 
   test('stay available to others while one client has many upgraded connections', async (t) => {
-    const upstream = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.on('data', (chunk) => {
         const upgrade = chunk.toString('latin1').includes('Upgrade: x');
         socket.write(
@@ -71,7 +72,7 @@ describe('connections to a server', { concurrency: true }, () => {
         );
       }),
     );
-    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.origin] });
+    const { port } = await startProxyOnly(t, { ...PROXY, servers: [upstream.url] });
     const greedy = await open(
       t,
       port,

@@ -11,7 +11,8 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { resetStream } from '../../support/clients/node-http2.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
@@ -55,10 +56,11 @@ async function startHttp2Server(
     respond(stream, headers);
   });
   let connections = 0;
-  const { origin } = await startRawUpstream(t, (socket) => {
+  const upstream = await startRawUpstream((socket) => {
     if (++connections > silent) server.emit('connection', socket);
   });
-  return origin;
+  t.after(() => upstream.close());
+  return upstream.url;
 }
 
 const unavailable = (res: ServerResponse): void => void res.writeHead(503).end();

@@ -28,7 +28,8 @@ import {
   PREFACE,
   uint32,
 } from '../../support/clients/raw-http2.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** In random responses: the path of the request, without the slash. */
@@ -282,7 +283,7 @@ const REJECTED_BY_NODE = [
 export async function fuzzHttp1(t: TestContext, parameters: fc.Parameters<unknown>): Promise<void> {
   const scripts = new Map<string, Script>();
   let sending = 0;
-  const { origin } = await startRawUpstream(t, (socket) => {
+  const upstream = await startRawUpstream((socket) => {
     socket.setNoDelay();
     let timer: NodeJS.Timeout | undefined;
     socket.on('data', async (chunk) => {
@@ -305,7 +306,8 @@ export async function fuzzHttp1(t: TestContext, parameters: fc.Parameters<unknow
       else timer = setTimeout(() => socket.end(), 3);
     });
   });
-  const { port, gateway } = await startProxyOnly(t, { servers: [origin] });
+  t.after(() => upstream.close());
+  const { port, gateway } = await startProxyOnly(t, { servers: [upstream.url] });
   const send = clientOf(t, port);
   const method = fc.constantFrom('GET', 'GET', 'GET', 'HEAD', 'DELETE');
   const exchange = fc.record({ script, method, isHttp2: fc.boolean() });
@@ -317,7 +319,7 @@ export async function fuzzHttp1(t: TestContext, parameters: fc.Parameters<unknow
         scripts.set(path, script);
         const [ours, theirs] = await Promise.all([
           send(isHttp2, method, path),
-          receive(Number(new URL(origin).port), method, path, false),
+          receive(Number(new URL(upstream.url).port), method, path, false),
         ]);
         const details = checkTokens(path, ours, { script, theirs });
         if (REJECTED_BY_NODE.some((pattern) => pattern.test(script.text))) return;
@@ -527,7 +529,7 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
     socket.write(held, 'latin1');
     setTimeout(() => socket.destroySoon(), 5);
   };
-  const { origin, sockets } = await startRawUpstream(t, (socket) => {
+  const upstream = await startRawUpstream((socket) => {
     socket.setNoDelay();
     socket.write(frame(FRAMES.settings, 0, 0), 'latin1');
     onRequests(
@@ -536,8 +538,9 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
       (paths) => void respond(socket, paths),
     );
   });
+  t.after(() => upstream.close());
   const { port, gateway } = await startProxyOnly(t, {
-    servers: [origin],
+    servers: [upstream.url],
     upstream: { http2: true },
   });
   const send = clientOf(t, port);
@@ -559,7 +562,10 @@ export async function fuzzHttp2(t: TestContext, parameters: fc.Parameters<unknow
         assert.deepEqual([received.body, isEnded], [body, true], details);
     });
     await Promise.all(checks);
-    await eventually('the end of all requests', () => gateway.inFlight === 0 && sockets.size === 0);
+    await eventually(
+      'the end of all requests',
+      () => gateway.inFlight === 0 && upstream.sockets.size === 0,
+    );
     await read();
   });
   await fc.assert(property, parameters);
@@ -623,7 +629,7 @@ export async function fuzzFloods(
 ): Promise<void> {
   let current = { before: '', repeated: '' };
   let sent = 0;
-  const { origin, sockets } = await startRawUpstream(t, (socket) => {
+  const upstream = await startRawUpstream((socket) => {
     socket.once('data', () => {
       const block = current.repeated.repeat(Math.ceil(65_536 / current.repeated.length));
       const more = (): void => {
@@ -633,9 +639,10 @@ export async function fuzzFloods(
       socket.write(current.before, 'latin1', more);
     });
   });
+  t.after(() => upstream.close());
   const gateways = {
-    http1: await startProxyOnly(t, { servers: [origin] }),
-    http2: await startProxyOnly(t, { servers: [origin], upstream: { http2: true } }),
+    http1: await startProxyOnly(t, { servers: [upstream.url] }),
+    http2: await startProxyOnly(t, { servers: [upstream.url], upstream: { http2: true } }),
   };
   const property = fc.asyncProperty(
     flood,
@@ -661,10 +668,10 @@ export async function fuzzFloods(
 
       // A flood that outlived a failure would also fail the runs that shrink it.
       client.socket.destroy();
-      for (const socket of sockets) socket.destroy();
+      for (const socket of upstream.sockets) socket.destroy();
       await eventually(
         'the end of the request',
-        () => gateway.inFlight === 0 && sockets.size === 0,
+        () => gateway.inFlight === 0 && upstream.sockets.size === 0,
       );
       await read();
       assert.ok(grown < MAX_GROWTH, details);

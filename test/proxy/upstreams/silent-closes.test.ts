@@ -7,7 +7,8 @@ import type { Clock } from '../../../src/base/clock.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 
@@ -22,7 +23,7 @@ const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n';
  */
 async function start(t: TestContext, options: ProxyOptions['upstream'] = {}) {
   const server = { keepsAlive: false, connections: 0, posts: 0 };
-  const upstream = await startRawUpstream(t, (socket: Socket) => {
+  const upstream = await startRawUpstream((socket: Socket) => {
     server.connections++;
     let hasResponded = false;
     socket.setEncoding('latin1').on('data', (text: string) => {
@@ -34,6 +35,7 @@ async function start(t: TestContext, options: ProxyOptions['upstream'] = {}) {
       }
     });
   });
+  t.after(() => upstream.close());
 
   const timers = new Set<() => void>();
   const every: Clock['every'] = (_ms, run) => {
@@ -43,7 +45,7 @@ async function start(t: TestContext, options: ProxyOptions['upstream'] = {}) {
   const { clock, skip } = manualMonotonicClock();
   const messages: unknown[] = [];
   const { port } = await startProxyOnly(t, {
-    servers: [upstream.origin],
+    servers: [upstream.url],
     upstream: options,
     clock: { ...clock, every },
     logger: { ...silentLogger, info: (_fields, message) => void messages.push(message) },

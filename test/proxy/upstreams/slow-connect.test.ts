@@ -21,8 +21,9 @@ import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts'
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { send } from '../../support/clients/http2-pool.ts';
-import { SERVER, startRawUpstream, UPSTREAM } from '../../support/instances/proxy.ts';
+import { SERVER, UPSTREAM } from '../../support/instances/proxy.ts';
 import { failOnBug } from '../../support/stand-ins/error-log.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 
@@ -85,8 +86,8 @@ test('a slow server is reached although its name also has an IPv6 address', asyn
 
 test('such a server is also reached over HTTP/2', async (t) => {
   const server = createServer((_request, response) => response.end());
-  const { origin } = await startRawUpstream(t, (socket) => server.emit('connection', socket));
-  const pool = new Http2Pool(slowServerAt(origin), DEPS);
+  await using upstream = await startRawUpstream((socket) => server.emit('connection', socket));
+  const pool = new Http2Pool(slowServerAt(upstream.url), DEPS);
   t.after(() => pool.close());
 
   assert.equal(await send(pool, 1), 'served');

@@ -11,7 +11,8 @@ import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { fitServerToOpenFiles } from '../../../src/runtime/max-open-files.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { SERVER, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { SERVER, startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -69,7 +70,7 @@ async function startHttp2Upstream(t: TestContext) {
     if (url === '/') response.end('ok');
     else response.writeHead(200, EVENTS).write(': open\n\n');
   });
-  return startRawUpstream(t, (socket: Socket) =>
+  const upstream = await startRawUpstream((socket: Socket) =>
     socket.once('readable', () => {
       const first: Buffer = socket.read();
       if (first.includes('PRI *')) {
@@ -78,6 +79,8 @@ async function startHttp2Upstream(t: TestContext) {
       } else socket.resume().write(SWITCHING);
     }),
   );
+  t.after(() => upstream.close());
+  return upstream;
 }
 
 for (const kind of [WEBSOCKET, EVENT_STREAM]) {
@@ -144,9 +147,9 @@ for (const kind of [WEBSOCKET, EVENT_STREAM]) {
     });
 
     test('have their limits with an HTTP/2 upstream', async (t) => {
-      const { origin } = await startHttp2Upstream(t);
+      const { url } = await startHttp2Upstream(t);
       const options = { server: { maxStreams: 1 }, upstream: { http2: true } };
-      const { ask } = await startProxied(t, origin, options);
+      const { ask } = await startProxied(t, url, options);
       assert.equal((await ask(kind, 1)).status, kind.status);
       assert.equal((await ask(kind, 2)).status, 503);
       assert.equal((await ask(PAGE, 2)).status, 200);
@@ -192,8 +195,8 @@ test('the event streams on one HTTP/2 connection count for their client', async 
 });
 
 test('WebSockets share maxConnections with the HTTP/2 connections to a server', async (t) => {
-  const { origin, sockets } = await startHttp2Upstream(t);
-  const { ask } = await startProxied(t, origin, { upstream: { http2: true, maxConnections: 2 } });
+  const { url, sockets } = await startHttp2Upstream(t);
+  const { ask } = await startProxied(t, url, { upstream: { http2: true, maxConnections: 2 } });
   assert.equal((await ask(PAGE, 1)).status, 200);
   for (const client of [1, 2]) assert.equal((await ask(WEBSOCKET, client)).status, 101);
   assert.equal((await ask(PAGE, 3)).status, 503);
@@ -202,10 +205,10 @@ test('WebSockets share maxConnections with the HTTP/2 connections to a server', 
 
 test('a WebSocket skips an HTTP/2 server that has free streams, but no connection', async (t) => {
   const [first, second] = [await startHttp2Upstream(t), await startHttp2Upstream(t)];
-  const { ask, gateway, snapshot, settings } = await startProxied(t, first.origin, {
+  const { ask, gateway, snapshot, settings } = await startProxied(t, first.url, {
     upstream: { http2: true, maxConnections: 1 },
   });
-  gateway.apply(snapshot({ ...settings, servers: [first.origin, second.origin] }));
+  gateway.apply(snapshot({ ...settings, servers: [first.url, second.url] }));
   assert.equal((await ask(EVENT_STREAM, 1)).status, 200);
   assert.equal((await ask(PAGE, 2)).status, 200);
   await eventually('the end of the page', () => gateway.inFlight === 1);

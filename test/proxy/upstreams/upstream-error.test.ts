@@ -5,7 +5,8 @@ import { describe, test } from 'node:test';
 import type { UpstreamError } from '../../../src/base/vocabulary/telemetry.ts';
 import { RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { respondWith, startProxyOnly, startRawUpstream } from '../../support/instances/proxy.ts';
+import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { respondWith, startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -50,20 +51,23 @@ describe('a failed request is logged with cause, server and hint', () => {
   });
 
   test('no response in time', async (t) => {
-    const { origin } = await startRawUpstream(t, (socket) => void socket.resume());
-    assert.deepEqual(await errorOf(t, { servers: [origin], upstream: { timeoutMs: 100 } }, 504), {
-      server: origin,
-      cause: 'no response header within 100ms',
-      hint: 'raise upstreams.main.timeout if responses may take longer',
-    });
+    await using upstream = await startRawUpstream((socket) => void socket.resume());
+    assert.deepEqual(
+      await errorOf(t, { servers: [upstream.url], upstream: { timeoutMs: 100 } }, 504),
+      {
+        server: upstream.url,
+        cause: 'no response header within 100ms',
+        hint: 'raise upstreams.main.timeout if responses may take longer',
+      },
+    );
   });
 
   test('no free connection', async (t) => {
-    const { origin, sockets } = await startRawUpstream(t, (socket) => void socket.resume());
+    await using server = await startRawUpstream((socket) => void socket.resume());
     const upstream = { maxConnections: 1, connectTimeoutMs: 100 };
-    const { port, event } = await startProxyOnly(t, { servers: [origin], upstream });
+    const { port, event } = await startProxyOnly(t, { servers: [server.url], upstream });
     (await RawClient.open(t, port)).send(GET);
-    await eventually('the first request to take the connection', () => sockets.size === 1);
+    await eventually('the first request to take the connection', () => server.sockets.size === 1);
     assert.equal((await rawRequest(t, port, GET)).status, 503);
     const { upstreamError } = await event(0);
     assert.match(
@@ -85,16 +89,19 @@ describe('a failed request is logged with cause, server and hint', () => {
     ],
   ] as const) {
     test(`the server closes the connection ${name}`, async (t) => {
-      const { origin } = await startRawUpstream(t, (socket) =>
+      await using upstream = await startRawUpstream((socket) =>
         socket.once('data', () => socket.end(answer)),
       );
-      assert.equal((await errorOf(t, { servers: [origin] })).cause, cause);
+      assert.equal((await errorOf(t, { servers: [upstream.url] })).cause, cause);
     });
   }
 
   test('a response that is not HTTP', async (t) => {
-    const { origin } = await startRawUpstream(t, respondWith('SSH-2.0-OpenSSH_9.2\r\n\r\n'));
-    assert.equal((await errorOf(t, { servers: [origin] })).cause, 'malformed response header');
+    await using upstream = await startRawUpstream(respondWith('SSH-2.0-OpenSSH_9.2\r\n\r\n'));
+    assert.equal(
+      (await errorOf(t, { servers: [upstream.url] })).cause,
+      'malformed response header',
+    );
   });
 
   for (const [field, cause] of [
@@ -110,12 +117,11 @@ describe('a failed request is logged with cause, server and hint', () => {
     ],
   ] as const) {
     test(`a response in which ${cause}`, async (t) => {
-      const { origin } = await startRawUpstream(
-        t,
+      await using upstream = await startRawUpstream(
         respondWith(`HTTP/1.1 200 OK\r\nServer: x\r\n${field}\r\n\r\n`),
       );
-      assert.deepEqual(await errorOf(t, { servers: [origin] }), {
-        server: origin,
+      assert.deepEqual(await errorOf(t, { servers: [upstream.url] }), {
+        server: upstream.url,
         cause: `malformed response header: ${cause}`,
         hint: 'correct this field in the application; the response header must not exceed 64 KiB',
       });
@@ -123,10 +129,10 @@ describe('a failed request is logged with cause, server and hint', () => {
   }
 
   test('an incomplete response', async (t) => {
-    const { origin } = await startRawUpstream(t, (socket) =>
+    await using upstream = await startRawUpstream((socket) =>
       socket.once('data', () => socket.end('HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nhalf')),
     );
-    const { port, event } = await startProxyOnly(t, { servers: [origin] });
+    const { port, event } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);
     client.send(GET);
     await client.closed();

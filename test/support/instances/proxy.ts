@@ -3,9 +3,6 @@
  * instance, use `startInProcess`.
  */
 import assert from 'node:assert/strict';
-import type { Server } from 'node:http';
-import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
-import { createServer as createNetServer } from 'node:net';
 import type { TestContext } from 'node:test';
 import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
@@ -152,54 +149,4 @@ export async function startProxyOnly(t: TestContext, options: ProxyOptions): Pro
       return event;
     },
   };
-}
-
-/** An upstream that writes raw bytes, for responses that no HTTP library would send. */
-export async function startRawUpstream(
-  t: TestContext,
-  listener: (socket: Socket) => void,
-): Promise<{ origin: string; sockets: Set<Socket> }> {
-  const sockets = new Set<Socket>();
-  const server = createNetServer({ allowHalfOpen: true }, (socket) => {
-    sockets.add(socket);
-    socket.on('error', () => {});
-    socket.on('close', () => sockets.delete(socket));
-    socket.on('end', () => socket.end());
-    listener(socket);
-  });
-  await listening(server);
-  t.after(() => {
-    server.close();
-    for (const socket of sockets) socket.destroy();
-  });
-  return { origin: originOf(server), sockets };
-}
-
-/** An upstream that responds to each request header with the given bytes. */
-export function respondWith(
-  response: string | ((head: string) => string),
-): (socket: Socket) => void {
-  return (socket) => {
-    let text = '';
-    socket.on('data', (chunk) => {
-      text += chunk.toString('latin1');
-      for (;;) {
-        const end = text.indexOf('\r\n\r\n');
-        if (end === -1) return;
-        const head = text.slice(0, end + 4);
-        text = text.slice(end + 4);
-        socket.write(typeof response === 'string' ? response : response(head), 'latin1');
-      }
-    });
-  };
-}
-
-async function listening(server: Server | NetServer): Promise<void> {
-  await new Promise<void>((resolve) => {
-    server.listen(0, '127.0.0.1', resolve);
-  });
-}
-
-function originOf(server: Server | NetServer): string {
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
