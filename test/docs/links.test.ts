@@ -80,7 +80,7 @@ describe('links in the documentation', () => {
   });
 
   it('and paths in the pages for contributors exist, including folders and patterns', () => {
-    const readmes = globSync('{src,lua,test,helm,tools/{demo,lab,release}}/README.md', {
+    const readmes = globSync('{src,lua,test,helm,tools/{demo,lab,release,test-runner}}/README.md', {
       cwd: ROOT,
     });
     const errors = ['ARCHITECTURE.md', 'CONTRIBUTING.md', ...readmes].flatMap((page) =>

@@ -74,6 +74,7 @@ const PLACES = [
   'tools/demo/README.md',
   'tools/lab/README.md',
   'tools/release/README.md',
+  'tools/test-runner/README.md',
   'helm/sluice/README.md',
 ];
 
