@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
-import { SHOP, startInstance } from '../support/instances/shop.ts';
+import { SHOP, startShop } from '../support/instances/shop.ts';
 import { freePort } from '../support/machine/free-port.ts';
 
 const HASH = hashText('secret');
@@ -22,7 +22,7 @@ const REQUESTS = {
 describe('POST /v1/customers', () => {
   for (const [source, requestWith] of Object.entries(REQUESTS)) {
     it(`takes a key as a literal value of ${source}`, async () => {
-      await using instance = await startInstance({
+      await using instance = await startShop({
         customers: Object.keys(REQUESTS).join('|'),
         routes: [{ respond: {}, requireCustomer: true }],
       });
@@ -42,7 +42,7 @@ describe('POST /v1/customers', () => {
   }
 
   it('explains a refusal without the key, and changes nothing', async () => {
-    await using instance = await startInstance({ ...SHOP, customers: 'header:x-api-key|ip' });
+    await using instance = await startShop({ ...SHOP, customers: 'header:x-api-key|ip' });
     await instance.admin('POST', '/v1/customers', { key: 'secret', label: 'secret-label' });
 
     for (const [body, status, expected] of [
@@ -66,7 +66,7 @@ describe('POST /v1/customers', () => {
   });
 
   it('registers the key of an expired customer again, which PATCH does not renew', async () => {
-    await using instance = await startInstance();
+    await using instance = await startShop();
     const expires = new Date(Date.now() - 60_000).toISOString();
     await instance.admin('PUT', '/v1/customers/secret', { expires });
 
@@ -78,7 +78,7 @@ describe('POST /v1/customers', () => {
   });
 
   it('says what to set if nothing identifies customers', async () => {
-    await using instance = await startInstance({ routes: [{ respond: {} }] });
+    await using instance = await startShop({ routes: [{ respond: {} }] });
 
     const reply = await instance.admin('POST', '/v1/customers', { key: 'secret' });
 
@@ -87,7 +87,7 @@ describe('POST /v1/customers', () => {
 });
 
 it('POST /v1/customers/search finds only an exact label, an ID or a full hash', async () => {
-  await using instance = await startInstance();
+  await using instance = await startShop();
   await instance.admin('PUT', '/v1/customers/secret', { label: 'ACME' });
   const search = async (text: string) =>
     (await instance.admin('POST', '/v1/customers/search', { text })).json();
@@ -101,7 +101,7 @@ it('POST /v1/customers/search finds only an exact label, an ID or a full hash', 
 });
 
 it('PATCH merges the fields of a customer, and never creates one', async () => {
-  await using instance = await startInstance();
+  await using instance = await startShop();
   const before = { label: 'ACME', team: 'red' };
   const patch = () => instance.admin('PATCH', '/v1/customers/secret', { plan: 'pro', team: null });
   await instance.admin('PUT', '/v1/customers/secret', before);
@@ -115,7 +115,7 @@ it('PATCH merges the fields of a customer, and never creates one', async () => {
 
 it('an instance says that it has not loaded its records', async () => {
   const redis = { url: `redis://127.0.0.1:${await freePort()}` };
-  await using instance = await startInstance({ ...SHOP, redis });
+  await using instance = await startShop({ ...SHOP, redis });
 
   for (const [method, path, body, status] of [
     ['POST', '/v1/customers', { key: 'secret' }, 503],

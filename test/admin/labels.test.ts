@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
-import { SHOP, startInstance } from '../support/instances/shop.ts';
+import { SHOP, startShop } from '../support/instances/shop.ts';
 
 const ACME = `credential=${hashText('secret')}`;
 const UNLIMITED = { unlimited: true };
@@ -21,7 +21,7 @@ async function startWithAcme() {
     { match: { path: '/other' }, respond: {}, limits: Object.keys(limits) },
     ...SHOP.routes,
   ];
-  const instance = await startInstance({ ...SHOP, routes, limits });
+  const instance = await startShop({ ...SHOP, routes, limits });
   await instance.admin('PUT', '/v1/customers/secret', { label: 'ACME' });
   return instance;
 }
@@ -49,7 +49,7 @@ describe('the label of a customer', () => {
   }
 
   it('is refused if its customer is in the same import', async () => {
-    await using instance = await startInstance();
+    await using instance = await startShop();
     const customers = { ACME: { plan: 'pro' }, secret: { label: 'ACME' } };
 
     assert.equal((await instance.admin('PUT', '/v1/customers', { customers })).status, 400);

@@ -3,15 +3,15 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
-import { SHOP, startInstance } from '../support/instances/shop.ts';
+import { SHOP, startShop } from '../support/instances/shop.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 
 it('an instance finds what another instance has just changed', async () => {
   await using redis = await startRedis();
   const config = { ...SHOP, redis: { url: redis.url, timeout: PATIENCE } };
-  await using a = await startInstance(config);
-  await using b = await startInstance(config);
+  await using a = await startShop(config);
+  await using b = await startShop(config);
 
   for (const [path, value] of [
     ['/v1/customers/secret', { label: 'ACME' }],
@@ -37,7 +37,7 @@ it('an instance finds what another instance has just changed', async () => {
 
 it('an instance without its Redis does not claim that a record is missing', async () => {
   await using redis = await startRedis();
-  await using instance = await startInstance({
+  await using instance = await startShop({
     ...SHOP,
     redis: { url: redis.url, timeout: PATIENCE },
   });
@@ -59,7 +59,7 @@ it('an instance without its Redis does not claim that a record is missing', asyn
 
 it('an instance without its Redis still ends a ban that it keeps in memory', async () => {
   await using redis = await startRedis();
-  await using instance = await startInstance({
+  await using instance = await startShop({
     redis: { url: redis.url, timeout: PATIENCE },
     routes: [{ respond: {}, limits: ['login'] }],
     limits: { login: { key: 'ip', rate: '1/1h', sharing: 'local', ban: '1d' } },

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { startInstance } from '../support/instances/shop.ts';
+import { startShop } from '../support/instances/shop.ts';
 
 const PATH = '/v1/limits/api/overrides';
 
 function startWithOverrides(overrides: readonly object[]) {
-  return startInstance({
+  return startShop({
     routes: [{ respond: {}, limits: ['api', 'other'] }],
     limits: {
       api: { key: 'header:x-api-key|ip', rate: '1/1m', overrides },

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
-import { SHOP, startInstance } from '../support/instances/shop.ts';
+import { SHOP, startShop } from '../support/instances/shop.ts';
 
 const HASH = hashText('secret');
 const ID = `credential=${HASH}`;
@@ -22,7 +22,7 @@ const LIMITS = {
 
 function start(limits: object = LIMITS, settings: object = {}) {
   const other = { match: { path: '/other' }, respond: {}, limits: Object.keys(limits) };
-  return startInstance({ ...SHOP, limits, routes: [other, ...SHOP.routes], ...settings });
+  return startShop({ ...SHOP, limits, routes: [other, ...SHOP.routes], ...settings });
 }
 
 type Instance = Awaited<ReturnType<typeof start>>;
@@ -228,7 +228,7 @@ describe('a change is stored with a warning', () => {
 
 describe('a dry run', () => {
   it('is refused where it would change a record', async () => {
-    await using shop = await startInstance();
+    await using shop = await startShop();
     await shop.admin('PUT', CUSTOMER, {});
 
     for (const [method, path] of [
@@ -249,8 +249,7 @@ describe('a dry run', () => {
 describe('a registration without a source', () => {
   it('is refused only if it could store an API key in plain text', async () => {
     const body = { key: 'secret' };
-    const startWith = (customers: string) =>
-      startInstance({ customers, routes: [{ respond: {} }] });
+    const startWith = (customers: string) => startShop({ customers, routes: [{ respond: {} }] });
     await using mixed = await startWith('header:x-tenant|header:x-api-key');
     const refused = await mixed.admin('POST', '/v1/customers', body);
     assert.match(problemOf(refused).detail, /not clear whether this is an API key/);

@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
-import { SHOP, startInstance } from '../support/instances/shop.ts';
+import { SHOP, startShop } from '../support/instances/shop.ts';
 import { inTerminal } from '../support/instances/terminal.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -16,7 +16,7 @@ const ID = `credential=${hashText('secret+/%2541%3D%3D')}`;
 
 async function start() {
   const tokens = { billing: { token: TOKEN, may: ['customers'] } };
-  const instance = await startInstance({ ...SHOP, admin: { listen: '127.0.0.1:0', tokens } });
+  const instance = await startShop({ ...SHOP, admin: { listen: '127.0.0.1:0', tokens } });
   const flags = ['--admin', `127.0.0.1:${instance.app.adminPort}`];
   return {
     ...instance,
@@ -129,7 +129,7 @@ describe('sluice customer', () => {
 
   it('does not report an empty list before the records are loaded', async () => {
     const redis = { url: `redis://127.0.0.1:${await freePort()}` };
-    await using instance = await startInstance({ ...SHOP, redis });
+    await using instance = await startShop({ ...SHOP, redis });
     const admin = `127.0.0.1:${instance.app.adminPort}`;
 
     const { code, stdout, stderr } = await runSluice(['customer', 'list', '--admin', admin]);

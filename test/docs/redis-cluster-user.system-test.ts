@@ -9,9 +9,9 @@ import { readAclRule } from '../support/docs/redis-acl-rule.ts';
 import {
   checkOf,
   forever,
-  gatewayOn,
   redisKey,
   reserveIn,
+  startRedisStrategy,
 } from '../support/instances/redis-strategies.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -28,7 +28,7 @@ describe('the cluster user in the guide to Redis', () => {
     assert.ok(words.length > 20);
     for (const node of cluster.nodes) await node.cli(...words);
     const access = { username: 'shop', password: 's3cret', tls: undefined };
-    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: 1_000, access });
+    await using gateway = await startRedisStrategy(cluster.addresses, { timeoutMs: 1_000, access });
     const policy = forever(1_000);
     const all = async (): Promise<boolean> => {
       const checks = COUNTERS.map(async (name) => reserveIn(gateway, checkOf(name, policy)));

@@ -5,9 +5,9 @@ import { readPage } from '../support/docs/markdown.ts';
 import {
   checkOf,
   forever,
-  gatewayOn,
   reserveIn,
   sentinelAddress,
+  startRedisStrategy,
 } from '../support/instances/redis-strategies.ts';
 import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -36,7 +36,7 @@ it('counts after a failover, and explains the loss of the last replica', async (
     for (const each of redis.sentinels)
       await each.cli('SENTINEL', 'SET', redis.name, option, ...values);
   }
-  await using gateway = await gatewayOn(sentinelAddress(redis));
+  await using gateway = await startRedisStrategy(sentinelAddress(redis));
   const count = () => reserveIn(gateway, checkOf('one', forever(1_000_000)));
   await eventually('the primary counts', count);
 

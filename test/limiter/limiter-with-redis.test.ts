@@ -14,7 +14,7 @@ import { LocalStrategy } from '../../src/sharing/local/local-strategy.ts';
 import type { Strategy } from '../../src/sharing/strategy.ts';
 import { concurrency, facts, field, limit } from '../support/instances/limiter.ts';
 import type { TestGateway } from '../support/instances/redis-strategies.ts';
-import { gatewayOn } from '../support/instances/redis-strategies.ts';
+import { startRedisStrategy } from '../support/instances/redis-strategies.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { errorLogOf } from '../support/stand-ins/error-log.ts';
@@ -34,7 +34,7 @@ describe('with a real Redis', () => {
 
   function connect(timeoutMs: number, clock: Clock = systemClock): Promise<TestGateway> {
     const address = { host: '127.0.0.1', port: redis.port, database: 0 };
-    return gatewayOn(address, { clock, timeoutMs, instances: 2 });
+    return startRedisStrategy(address, { clock, timeoutMs, instances: 2 });
   }
 
   function compile({ strategy }: TestGateway, ...limits: LimitConfig[]): CompiledLimits {

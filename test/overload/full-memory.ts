@@ -32,7 +32,7 @@ interface Upstream extends AsyncDisposable {
 const BIG_RESPONSE = `HTTP/1.1 200 OK\r\nContent-Length: 10000\r\n\r\n${'x'.repeat(10_000)}`;
 
 /** Never responds to `/slow`, and never reads a gRPC call. */
-async function startUpstream(): Promise<Upstream> {
+async function startHttpAndGrpcUpstreams(): Promise<Upstream> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket);
@@ -193,7 +193,7 @@ export async function assertServesWithFullMemory(
   fill: (gateway: Gateway) => Promise<Socket[]>,
 ): Promise<void> {
   await using memory = limitMemory(mebibytes * 1024 ** 2);
-  await using upstream = await startUpstream();
+  await using upstream = await startHttpAndGrpcUpstreams();
   await using gateway = await startAsChildProcess({ config: configOf(upstream), memory, env });
   const [sockets] = await Promise.all([fill(gateway), makeUpKeys(gateway, counters)]);
   assert.equal((await request({ port: gateway.port })).status, 204);

@@ -41,7 +41,7 @@ import {
   POST,
   RawHttp2Client,
 } from '../support/clients/raw-http2.ts';
-import { startInstance } from '../support/conformance/transport.ts';
+import { startTransport } from '../support/conformance/transport.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { startProxyOnly } from '../support/instances/proxy.ts';
 import { network } from '../support/peers/networks.ts';
@@ -234,7 +234,7 @@ test('the first byte of a frame of a peer does not keep the previous frame in me
 });
 
 test('declined requests of a peer that does not read occupy little memory', async (t) => {
-  const { transport, address, inbox } = await startInstance(
+  const { transport, address, inbox } = await startTransport(
     network('tcp', { clock: new VirtualClock() }),
   );
   t.after(() => transport.stop());
@@ -265,7 +265,7 @@ test('declined requests of a peer that does not read occupy little memory', asyn
 
 test('messages to a peer that does not read occupy little memory', async (t) => {
   const clock = new VirtualClock();
-  const { transport } = await startInstance(network('tcp', { clock }));
+  const { transport } = await startTransport(network('tcp', { clock }));
   t.after(() => transport.stop());
   await using peer = await startRawUpstream((socket) => void socket.pause());
   const address = new URL(peer.url).host;

@@ -103,7 +103,7 @@ const PLACES: readonly Place[] = [
     only: 'HTTP/1.1' as const,
     accepts: ({ name }: Shape) => name === 'a plain request',
     start: async (t: TestContext) => {
-      const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+      const { origin } = await startHoldingUpstream(t, 'HTTP/1.1', 'silent');
       const config = site(origin, { key: 'ip', rate: '100000/1m' });
       return { config, method: 'POST', fields: ['transfer-encoding', 'chunked'], rest };
     },
@@ -113,7 +113,7 @@ const PLACES: readonly Place[] = [
     only: 'HTTP/1.1',
     accepts: ({ body }) => body === undefined,
     start: async (t) => {
-      const upstream = await startUpstream(t, 'HTTP/1.1', 'silent');
+      const upstream = await startHoldingUpstream(t, 'HTTP/1.1', 'silent');
       return {
         config: site(upstream.origin),
         fields: ['connection', 'upgrade', 'upgrade', 'websocket'],
@@ -160,7 +160,7 @@ const PLACES: readonly Place[] = [
   {
     name: 'in a queue',
     start: async (t) => {
-      const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+      const { origin } = await startHoldingUpstream(t, 'HTTP/1.1', 'silent');
       const limit = { key: 'global', algorithm: 'concurrency', max: 1, wait: '5m' };
       return { config: site(origin, limit) };
     },
@@ -168,7 +168,7 @@ const PLACES: readonly Place[] = [
   {
     name: 'until the upstream responds',
     start: async (t) => {
-      const upstream = await startUpstream(t, 'HTTP/1.1', 'silent');
+      const upstream = await startHoldingUpstream(t, 'HTTP/1.1', 'silent');
       return {
         config: site(upstream.origin),
         haveArrived: (clients) => upstream.requests === clients.length,
@@ -178,7 +178,7 @@ const PLACES: readonly Place[] = [
   ...VERSIONS.map((version) => ({
     name: `during a long response of an ${version} upstream`,
     start: async (t: TestContext) => {
-      const { origin } = await startUpstream(t, version, 'streaming');
+      const { origin } = await startHoldingUpstream(t, version, 'streaming');
       const config = site(origin, READS_BODY, { http2: version === 'HTTP/2' });
       return { config, haveArrived: haveEvents };
     },
@@ -189,7 +189,7 @@ const PLACES: readonly Place[] = [
       const files = await createCertificates();
       t.after(() => files.remove());
       const keyPair = { cert: readFileSync(files.cert), key: readFileSync(files.key) };
-      const { origin } = await startUpstream(t, 'HTTP/1.1', 'streaming', keyPair);
+      const { origin } = await startHoldingUpstream(t, 'HTTP/1.1', 'streaming', keyPair);
       const config = site(origin, READS_BODY, { tls: { ca: files.ca } });
       return { config, haveArrived: haveEvents };
     },
@@ -260,7 +260,7 @@ describe('a request', { concurrency: 2 }, () => {
 });
 
 it('512 MiB have room for 7,000 event streams of browsers without TLS', async (t) => {
-  const { origin, streams } = await startUpstream(t, 'HTTP/1.1', 'streaming');
+  const { origin, streams } = await startHoldingUpstream(t, 'HTTP/1.1', 'streaming');
   const sluice = await ProbedSluice.start(t, { config: site(origin), haveArrived: haveEvents });
   const fields = Array.from({ length: 16 }, (_, i) => [`x-field-${i}`, 'v'.repeat(50)]).flat();
   const shape = { name: 'a stream', target: '/api/Events?topic=news', fields, isIndexed: true };
@@ -381,7 +381,7 @@ async function checkingSignatures(t: TestContext): Promise<Setup> {
   t.after(() => issuer[Symbol.asyncDispose]());
   // Sluice remembers valid tokens, but checks a forged one each time.
   const forged = (await issuer.sign()).replace(/[^.]{8}(?=.{8}$)/, 'AAAAAAAA');
-  const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+  const { origin } = await startHoldingUpstream(t, 'HTTP/1.1', 'silent');
   return {
     config: { ...site(origin, { key: 'jwt:sub|ip', rate: '100000/1m' }), jwt: issuer.jwt },
     fields: ['authorization', `Bearer ${forged}`],
@@ -391,7 +391,7 @@ async function checkingSignatures(t: TestContext): Promise<Setup> {
 async function askingRedis(t: TestContext, limit: object): Promise<Setup> {
   const redis = await startRedis();
   t.after(() => redis.stop());
-  const { origin } = await startUpstream(t, 'HTTP/1.1', 'silent');
+  const { origin } = await startHoldingUpstream(t, 'HTTP/1.1', 'silent');
   return {
     config: { ...site(origin, limit), redis: { url: redis.url, timeout: PATIENCE } },
     stall: () => redis.freeze(),
@@ -450,7 +450,7 @@ interface Upstream {
 }
 
 /** Starts an upstream that reads requests, and then is silent or begins an event stream. */
-async function startUpstream(
+async function startHoldingUpstream(
   t: TestContext,
   version: Version,
   behavior: 'silent' | 'streaming',

@@ -8,7 +8,7 @@ import { Heartbeat } from '../../src/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
-import { gatewayOn } from '../support/instances/redis-strategies.ts';
+import { startRedisStrategy } from '../support/instances/redis-strategies.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { noWatermarks, watermarksOn } from '../support/stand-ins/watermarked-redis.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -93,7 +93,7 @@ describe('live instances', () => {
 describe('heartbeats in Redis', () => {
   it('include live instances, and neither stopped nor crashed ones', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: PATIENCE_MS },
     );

@@ -9,7 +9,7 @@ import { Heartbeat } from '../../src/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
-import { gatewayOn } from '../support/instances/redis-strategies.ts';
+import { startRedisStrategy } from '../support/instances/redis-strategies.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { noWatermarks, watermarksOn } from '../support/stand-ins/watermarked-redis.ts';
@@ -112,7 +112,7 @@ describe('the heartbeats of a fleet', () => {
   it('keep their registrations if a new instance has a short TTL', async () => {
     await using redis = await startRedis();
     const address = { host: '127.0.0.1', port: redis.port, database: 0 };
-    await using gateway = await gatewayOn(address, { timeoutMs: PATIENCE_MS });
+    await using gateway = await startRedisStrategy(address, { timeoutMs: PATIENCE_MS });
     await register(redis, LARGE);
 
     const clock = new VirtualClock();

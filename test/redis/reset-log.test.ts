@@ -9,7 +9,7 @@ import { Heartbeat } from '../../src/redis/heartbeat.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { ResetLog } from '../../src/redis/reset-log.ts';
 import { RedisStore } from '../../src/sharing/redis/redis-store.ts';
-import { gatewayOn } from '../support/instances/redis-strategies.ts';
+import { startRedisStrategy } from '../support/instances/redis-strategies.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { watermarksOn } from '../support/stand-ins/watermarked-redis.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
@@ -24,7 +24,7 @@ function resetsOf(count: number, prefix: string): CounterReset[] {
 it('an instance reads each reset since its start, page by page', async () => {
   await using redis = await startRedis();
   const address = { host: '127.0.0.1', port: redis.port, database: 0 };
-  await using gateway = await gatewayOn(address, { timeoutMs: PATIENCE_MS });
+  await using gateway = await startRedisStrategy(address, { timeoutMs: PATIENCE_MS });
   const runner = gateway.connection;
   const keys = redisKeys('team');
   const store = new RedisStore(runner, keys);

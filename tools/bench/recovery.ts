@@ -15,7 +15,7 @@ import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
 import { startAsChildProcess } from '../../test/support/instances/gateway-process.ts';
 import { metric } from '../../test/support/instances/metrics.ts';
-import type { Answer } from '../../test/support/instances/redis-fleet.ts';
+import type { TimedAnswer } from '../../test/support/instances/redis-fleet.ts';
 import { ask } from '../../test/support/instances/redis-fleet.ts';
 import type { Redis } from '../../test/support/servers/redis.ts';
 import { startRedis } from '../../test/support/servers/redis.ts';
@@ -67,7 +67,7 @@ interface Sample {
   readonly requests: number;
 }
 
-interface LiveAnswer extends Pick<Answer, 'status' | 'ms'> {
+interface LiveAnswer extends Pick<TimedAnswer, 'status' | 'ms'> {
   readonly client: 'honest' | `flood-${LimitName}`;
   readonly sentAt: number;
 }
@@ -206,7 +206,7 @@ class Clients implements AsyncDisposable {
     return this.#agent.close();
   }
 
-  #ask(position: number, key: string, limit: LimitName): Promise<Answer> {
+  #ask(position: number, key: string, limit: LimitName): Promise<TimedAnswer> {
     const gateway = this.#gateways[position % INSTANCES] ?? assert.fail('an instance is missing');
     return ask(this.#agent, gateway.url, key, `/${limit}`);
   }

@@ -14,7 +14,7 @@ import { findServer } from '../../test/support/servers/servers.ts';
 import { wholeNumberFrom } from '../whole-number.ts';
 import { formatAddedLatency } from './added-latency.ts';
 import type { Setting } from './contestant.ts';
-import { startUpstream } from './contestants/nginx.ts';
+import { startNginxUpstream } from './contestants/nginx.ts';
 import { startSluice } from './contestants/sluice.ts';
 import { describeCommit, describeMachine } from './machine.ts';
 import type { Bench, Prepared } from './measure.ts';
@@ -158,7 +158,7 @@ async function main(rounds: number): Promise<void> {
   const certificate = await createCertificates();
   try {
     await using redis = await startRedis();
-    const upstream = await startUpstream(upstreamDir);
+    const upstream = await startNginxUpstream(upstreamDir);
     try {
       const bench: Bench = { dir, certificate, redis, upstream, seconds };
       const results: Results = {

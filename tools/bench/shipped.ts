@@ -14,7 +14,7 @@ import { startRedis } from '../../test/support/servers/redis.ts';
 import { wholeNumberFrom } from '../whole-number.ts';
 import type { Setting, StartProxy } from './contestant.ts';
 import { README_RATES } from './contestant.ts';
-import { startNginx, startUpstream } from './contestants/nginx.ts';
+import { startNginx, startNginxUpstream } from './contestants/nginx.ts';
 import { onCluster } from './contestants/on-cluster.ts';
 import type { Pod } from './contestants/shipped-sluice.ts';
 import { buildImage, startShippedSluice } from './contestants/shipped-sluice.ts';
@@ -104,7 +104,7 @@ async function runOnce(start: StartProxy, plan: Plan): Promise<Figures | undefin
   const redis = cleanup.use(await startRedis());
   const setting: Setting = {
     dir,
-    upstream: cleanup.adopt(await startUpstream(join(dir, 'upstream')), (each) => each.stop()),
+    upstream: cleanup.adopt(await startNginxUpstream(join(dir, 'upstream')), (each) => each.stop()),
     certificate: cleanup.adopt(await createCertificates(), (each) => each.remove()),
     redisPort: redis.port,
     counters: 'redis',

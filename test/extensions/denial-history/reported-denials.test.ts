@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { SearchMatch, SearchResult } from '../../../src/admin/search/search-schema.ts';
 import { request } from '../../support/clients/http.ts';
-import { startInstance } from '../../support/instances/shop.ts';
+import { startShop } from '../../support/instances/shop.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 
-type Instance = Awaited<ReturnType<typeof startInstance>>;
+type Instance = Awaited<ReturnType<typeof startShop>>;
 
 const KEY = 'key-of-acme';
 const BY_KEY = 'header:x-api-key';
@@ -46,7 +46,7 @@ function configOf(redis: Redis | undefined) {
 }
 
 async function startWithCustomer(redis: Redis | undefined): Promise<Instance> {
-  const instance = await startInstance(configOf(redis));
+  const instance = await startShop(configOf(redis));
   const customers = { [KEY]: { label: 'Acme' } };
   assert.equal((await instance.admin('PUT', '/v1/customers', { customers })).status, 200);
   return instance;
@@ -89,7 +89,7 @@ describe('the denials of a customer', { concurrency: true }, () => {
     assert.deepEqual(await send(old, '/premium', 2), [200, 202]);
     await old.app.stop();
 
-    await using current = await startInstance(configOf(redis));
+    await using current = await startShop(configOf(redis));
     await eventually('the customer', () => find(current, { text: 'Acme' }));
     const match = await find(current, { text: 'Acme', limit: 'per-key' });
     const counts = { 'per-key': 2, 'per-address': 3, ban: 2, rule: 2, premium: 1 };

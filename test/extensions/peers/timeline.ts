@@ -8,17 +8,17 @@ import { it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type {
   AllowedInWindow,
-  Load,
   PeerFleet,
   PeerInstance,
   PeerSharingName,
+  RequestLoad,
 } from '../../support/instances/peer-fleet.ts';
 import {
   allowedPerWindow,
   mostExcess,
   peersOf,
-  startLoad,
   startPeerFleet,
+  startRequestLoad,
 } from '../../support/instances/peer-fleet.ts';
 import { noNetwork, startNetwork } from '../../support/machine/network.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
@@ -36,12 +36,12 @@ const DELAY_MS = 100;
 /** Windows counted from the first whole one, and the requests that they allowed. */
 class Timeline {
   readonly #first = Math.ceil(Date.now() / WINDOW_MS);
-  readonly #load: Load;
+  readonly #load: RequestLoad;
   readonly #most: number;
   readonly #settled: number[] = [];
 
   /** @param most the most that a window may allow */
-  constructor(load: Load, most: number) {
+  constructor(load: RequestLoad, most: number) {
     this.#load = load;
     this.#most = most;
   }
@@ -171,7 +171,7 @@ export function holdsThroughFailures(sharing: PeerSharingName): void {
         : { more: { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' } } }),
     });
     await fleet.together();
-    const load = startLoad(fleet.instances, PER_INSTANCE);
+    const load = startRequestLoad(fleet.instances, PER_INSTANCE);
     const time = new Timeline(load, bound(sharing));
     const bounds = failureBounds(sharing);
     const isReplicated = sharing === 'mesh' || sharing === 'gossip';
@@ -237,7 +237,7 @@ export function holdsWithoutEtcd(): void {
       more: { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' } },
     });
     await fleet.together();
-    const load = startLoad(fleet.instances, PER_INSTANCE);
+    const load = startRequestLoad(fleet.instances, PER_INSTANCE);
     const time = new Timeline(load, bound('leader'));
     try {
       await time.reach(2);

@@ -101,14 +101,14 @@ export class Fixture implements AsyncDisposable {
     const certificates = transport === 'TLS' ? await createCertificates() : undefined;
     resources.defer(() => certificates?.remove());
 
-    const startUpstream = (name: string, protocol: 'http/1.1' | 'h2') =>
+    const startRecorder = (name: string, protocol: 'http/1.1' | 'h2') =>
       resources
         .use(new Upstream(protocol, certificates))
         .listen(transport === 'Unix sockets' ? join(dir, name) : undefined);
     const upstreams = {
-      http1: await startUpstream('http1', 'http/1.1'),
-      http2: await startUpstream('http2', 'h2'),
-      roomy: await startUpstream('roomy', 'http/1.1'),
+      http1: await startRecorder('http1', 'http/1.1'),
+      http2: await startRecorder('http2', 'h2'),
+      roomy: await startRecorder('roomy', 'http/1.1'),
     };
     const forwardAuthPort = await freePort();
     const loggedBugs: string[] = [];

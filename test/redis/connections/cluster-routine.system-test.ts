@@ -9,10 +9,10 @@ import type { TestGateway } from '../../support/instances/redis-strategies.ts';
 import {
   checkOf,
   forever,
-  gatewayOn,
   PREFIX,
   redisKey,
   reserveIn,
+  startRedisStrategy,
 } from '../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -28,7 +28,7 @@ const PROBE_SLOTS = new Set(
 const NO_DETECTION = 'cannot detect whether it loses data';
 
 function connectTo(cluster: RedisCluster): Promise<TestGateway> {
-  return gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });
+  return startRedisStrategy(cluster.addresses, { timeoutMs: PATIENCE_MS });
 }
 
 function slotOf(counter: string): number {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { TestGateway } from '../../support/instances/redis-strategies.ts';
-import { checkOf, forever, gatewayOn } from '../../support/instances/redis-strategies.ts';
+import { checkOf, forever, startRedisStrategy } from '../../support/instances/redis-strategies.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startClusterNode } from '../../support/servers/redis-cluster.ts';
 import { startSentinel } from '../../support/servers/redis-sentinel.ts';
@@ -30,7 +30,7 @@ async function untilLogged(gateway: TestGateway, pattern: RegExp): Promise<void>
 describe('a new connection to Redis', () => {
   it('works without INFO', async () => {
     await using redis = await startRedis({ args: NO_INFO });
-    await using gateway = await gatewayOn(addressOf(redis), { timeoutMs: PATIENCE_MS });
+    await using gateway = await startRedisStrategy(addressOf(redis), { timeoutMs: PATIENCE_MS });
     assert.ok(await counts(gateway));
   });
 
@@ -43,7 +43,9 @@ describe('a new connection to Redis', () => {
     it(`logs that ${name} is loading, and starts the recovery afterwards`, async () => {
       await using redis = await start();
       const address = addressOf(redis);
-      await using gateway = await gatewayOn(start === startClusterNode ? [address] : address);
+      await using gateway = await startRedisStrategy(
+        start === startClusterNode ? [address] : address,
+      );
       const { connection } = gateway;
       let reconnects = 0;
       connection.onReconnect(() => reconnects++);
@@ -78,7 +80,7 @@ describe('a new connection to Redis', () => {
     await using _ = { [Symbol.asyncDispose]: () => sentinel.stop() };
     await assert.rejects(
       async () => {
-        await using gateway = await gatewayOn(addressOf(sentinel));
+        await using gateway = await startRedisStrategy(addressOf(sentinel));
         await gateway.connection.run(loadScript('shard_probe'), ['marker'], ['write']);
       },
       { code: 'SLUICE_STORE_REFUSED', message: /is a sentinel.*redis\.sentinel/ },

@@ -12,7 +12,7 @@ import {
   assertOrdered,
   checkOf,
   forever,
-  gatewayOn,
+  startRedisStrategy,
 } from '../../support/instances/redis-strategies.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { requireServer } from '../../support/servers/servers.ts';
@@ -25,7 +25,7 @@ const ONE = checkOf('one', forever(1_000));
 describe('the connection to Redis', () => {
   it('keeps the order of calls, also after a restart of Redis', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: PATIENCE_MS },
     );
@@ -54,7 +54,7 @@ describe('the connection to Redis', () => {
     await once(recorder.listen(0, '127.0.0.1'), 'listening');
     const { port } = recorder.address() as AddressInfo;
 
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port, database: 0 },
       { timeoutMs: PATIENCE_MS },
     );
@@ -72,7 +72,11 @@ describe('the connection to Redis', () => {
     using _ = { [Symbol.dispose]: () => operator.disconnect() };
     await operator.config('SET', 'maxclients', '1');
 
-    await using gateway = await gatewayOn({ host: '127.0.0.1', port: redis.port, database: 0 });
+    await using gateway = await startRedisStrategy({
+      host: '127.0.0.1',
+      port: redis.port,
+      database: 0,
+    });
     await eventually('the log names the fix', () =>
       gateway.logs.some((line) => line.includes('raise maxclients')),
     );
@@ -85,7 +89,7 @@ describe('the connection to Redis', () => {
 
   it('delivers replies although the event loop is blocked beyond the timeout', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: 50 },
     );
@@ -104,7 +108,7 @@ describe('the connection to Redis', () => {
 
   it('delivers the late replies of a stall', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: 50 },
     );
@@ -117,7 +121,7 @@ describe('the connection to Redis', () => {
   it('is replaced if nothing arrives, and decisions are not delayed meanwhile', async () => {
     await using redis = await startRedis();
     const connectionClock = new VirtualClockForSockets();
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: 50, connectionClock },
     );

@@ -12,11 +12,11 @@ import {
   checkOf,
   compareCounts,
   counter,
-  fleetOn,
   forever,
   PREFIX,
   reserveIn,
-  startLoad,
+  startCheckLoad,
+  startStrategyFleet,
   stored,
   summary,
   untilDecided,
@@ -50,13 +50,13 @@ describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
   it('one after another by replicas (CLUSTER FAILOVER) under load: no check or charge is lost', async (t) => {
     await using cluster = await startRedisCluster();
     // A primary whose watermark is late counts as failed, so the timeout must outlast any stall.
-    await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: 20_000 });
+    await using fleet = await startStrategyFleet(2, cluster.addresses, { timeoutMs: 20_000 });
     const { gateways } = fleet;
     const [gateway] = gateways;
     assert.ok(gateway);
     await untilDecided(gateways);
     const logsBefore = gateways.map(({ logs }) => logs.length);
-    const load = startLoad({ gateways, policy: POLICY, counter, perSecond: 600 });
+    const load = startCheckLoad({ gateways, policy: POLICY, counter, perSecond: 600 });
     await eventually('it is under load', () => load.seen.length > 200, SOON);
     const from = performance.now();
     for (const replica of cluster.nodes.slice(3)) {
@@ -81,7 +81,7 @@ describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
 
   it('while calls are pending: the old primary redirects them to the new one', async () => {
     await using cluster = await startRedisCluster();
-    await using fleet = await fleetOn(1, cluster.addresses, { timeoutMs: 20_000 });
+    await using fleet = await startStrategyFleet(1, cluster.addresses, { timeoutMs: 20_000 });
     const [gateway] = fleet.gateways;
     const [primary, , , replica] = cluster.nodes;
     assert.ok(gateway && primary && replica);
@@ -113,7 +113,9 @@ describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
     await using cluster = await startRedisCluster();
     const primaries = cluster.nodes.slice(0, 3);
     const replicas = cluster.nodes.slice(3);
-    await using fleet = await fleetOn(1, cluster.addresses.slice(0, 3), { timeoutMs: TIMEOUT_MS });
+    await using fleet = await startStrategyFleet(1, cluster.addresses.slice(0, 3), {
+      timeoutMs: TIMEOUT_MS,
+    });
     const { gateways } = fleet;
     const [gateway] = gateways;
     assert.ok(gateway);
@@ -123,7 +125,7 @@ describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
     await untilDecided(gateways);
     for (const primary of primaries) await primary.kill9();
     await untilDecided(gateways);
-    const load = startLoad({ gateways, policy: POLICY, counter, perSecond: 200 });
+    const load = startCheckLoad({ gateways, policy: POLICY, counter, perSecond: 200 });
     const from = performance.now();
     await Promise.all(replicas.map((replica) => replica.kill9()));
     await eventually(
@@ -145,7 +147,7 @@ describe('replaced nodes of a cluster', { concurrency: 2 }, () => {
 
   it('by a node that the slot map does not name yet (ASK): no loss is reported', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
-    await using fleet = await fleetOn(1, cluster.addresses, { timeoutMs: 20_000 });
+    await using fleet = await startStrategyFleet(1, cluster.addresses, { timeoutMs: 20_000 });
     const [gateway] = fleet.gateways;
     const watermarksKey = redisKeys(PREFIX).fleetWatermarks;
     const owner = await cluster.primaryOf(watermarksKey);

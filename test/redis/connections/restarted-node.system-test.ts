@@ -4,9 +4,9 @@ import { test } from 'node:test';
 import type { Check } from '../../../src/sharing/strategy.ts';
 import {
   checkOf,
-  fleetOn,
   forever,
   redisKey,
+  startStrategyFleet,
   untilDecided,
 } from '../../support/instances/redis-strategies.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -16,7 +16,7 @@ const QUOTA = 10;
 
 test('a quota stays used up if the instances reconnect before the node serves', async () => {
   await using cluster = await startRedisCluster({ replicas: 0 });
-  await using fleet = await fleetOn(2, cluster.addresses, { timeoutMs: 10_000 });
+  await using fleet = await startStrategyFleet(2, cluster.addresses, { timeoutMs: 10_000 });
   const [knowing, other] = fleet.gateways;
   assert(knowing && other);
   await untilDecided(fleet.gateways);

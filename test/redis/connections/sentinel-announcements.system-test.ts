@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { SWITCH_CHANNEL } from '../../../src/redis/connections/sentinels.ts';
 import {
-  gatewayOn,
   sentinelAddress,
+  startRedisStrategy,
   untilDecided,
 } from '../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../support/servers/redis.ts';
@@ -37,7 +37,7 @@ it('leaves its primary only if a sentinel announces another server', async () =>
   // A real sentinel lets nobody else publish, so a plain Redis plays a fourth one.
   await using announcer = await startRedis();
   const addresses = [...redis.addresses, { host: '127.0.0.1', port: announcer.port }];
-  await using gateway = await gatewayOn(sentinelAddress({ ...redis, addresses }), {
+  await using gateway = await startRedisStrategy(sentinelAddress({ ...redis, addresses }), {
     timeoutMs: PATIENCE_MS,
   });
   const primary = await redis.primary();

@@ -1,7 +1,7 @@
 /** The order in which an instance asks the sentinels for the primary. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { gatewayOn, sentinelAddress } from '../../support/instances/redis-strategies.ts';
+import { sentinelAddress, startRedisStrategy } from '../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startRedisSentinel, startSentinel } from '../../support/servers/redis-sentinel.ts';
@@ -23,7 +23,7 @@ it('stays with its primary if discovered sentinels now serve another installatio
   const primary = await ours.primary();
   // A sentinel is skipped after 500 ms, which a busy machine can miss. Each copy adds that time.
   const addresses = Array.from({ length: 6 }, () => ours.addresses.slice(0, 1)).flat();
-  await using _gateway = await gatewayOn(sentinelAddress({ ...ours, addresses }));
+  await using _gateway = await startRedisStrategy(sentinelAddress({ ...ours, addresses }));
 
   for (const discovered of ours.sentinels.slice(1)) {
     await discovered.cli('SENTINEL', 'REMOVE', ours.name);
@@ -39,7 +39,7 @@ it('asks discovered sentinels if no configured sentinel responds', async () => {
   await using ours = await startRedisSentinel({ replicas: 0 });
   const primary = await ours.primary();
   const addresses = ours.addresses.slice(0, 1);
-  await using _gateway = await gatewayOn(sentinelAddress({ ...ours, addresses }));
+  await using _gateway = await startRedisStrategy(sentinelAddress({ ...ours, addresses }));
 
   ours.sentinels[0]?.freeze();
 
@@ -57,7 +57,7 @@ it('asks the next sentinel if an outdated one names a replica', async (t) => {
     t.after(() => sentinel.stop());
     nodes.push({ host: '127.0.0.1', port: sentinel.port });
   }
-  await using _gateway = await gatewayOn({
+  await using _gateway = await startRedisStrategy({
     sentinel: { name: 'main', nodes, username: undefined, password: undefined },
   });
 

@@ -5,7 +5,7 @@ import { after, before, describe, it, mock } from 'node:test';
 import { setTimeout as delayed } from 'node:timers/promises';
 import { systemClock } from '../../../src/base/clock.ts';
 import { EtcdClient } from '../../../src/extensions/peers/etcd/etcd-client.ts';
-import { checkOf, forever, gatewayOn } from '../../support/instances/redis-strategies.ts';
+import { checkOf, forever, startRedisStrategy } from '../../support/instances/redis-strategies.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -23,8 +23,8 @@ const NAMES = {
   etcd: 'localhost',
 };
 
-async function assertCounts(where: Parameters<typeof gatewayOn>[0]): Promise<void> {
-  await using gateway = await gatewayOn(where);
+async function assertCounts(where: Parameters<typeof startRedisStrategy>[0]): Promise<void> {
+  await using gateway = await startRedisStrategy(where);
   await eventually(
     'it counts',
     async () => (await gateway.strategy.reserve([ONE])).failure === undefined,

@@ -4,7 +4,12 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { TestGateway } from '../../support/instances/redis-strategies.ts';
-import { checkOf, forever, gatewayOn, redisKey } from '../../support/instances/redis-strategies.ts';
+import {
+  checkOf,
+  forever,
+  redisKey,
+  startRedisStrategy,
+} from '../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -19,7 +24,9 @@ const CHECK = checkOf('client', forever(1_000_000));
 
 function gatewayWith(...sentinels: readonly { readonly port: number }[]): Promise<TestGateway> {
   const nodes = sentinels.map(({ port }) => ({ host: '127.0.0.1', port }));
-  return gatewayOn({ sentinel: { name: 'main', nodes, username: undefined, password: undefined } });
+  return startRedisStrategy({
+    sentinel: { name: 'main', nodes, username: undefined, password: undefined },
+  });
 }
 
 /** Starts a primary whose only sentinel knows no other sentinel. */
@@ -156,7 +163,7 @@ describe('sentinels that disagree', { concurrency: 2 }, () => {
 });
 
 describe('an address that now leads to another server', { concurrency: 2 }, () => {
-  const gatewayAt = (port: number) => gatewayOn({ host: '127.0.0.1', port, database: 0 });
+  const gatewayAt = (port: number) => startRedisStrategy({ host: '127.0.0.1', port, database: 0 });
 
   it('leaves the demoted node of a cluster with one shard', async () => {
     await using cluster = await startRedisCluster({ primaries: 1, nodeTimeoutMs: PATIENCE_MS });

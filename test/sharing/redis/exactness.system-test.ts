@@ -7,8 +7,8 @@ import { randomUUID } from 'node:crypto';
 import { after, before, describe, it } from 'node:test';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
-import type { Fleet } from '../../support/instances/redis-fleet.ts';
-import { count, startFleet } from '../../support/instances/redis-fleet.ts';
+import type { RedisFleet } from '../../support/instances/redis-fleet.ts';
+import { count, startRedisFleet } from '../../support/instances/redis-fleet.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { Upstream } from '../../support/stand-ins/upstream.ts';
@@ -38,7 +38,10 @@ describe('three instances on one Redis', () => {
    * Sends 240 requests with one key, all within one hour of Redis's clock. Resolves with the number
    * of allowed ones.
    */
-  async function allowedOf240(fleet: Fleet, disturb?: () => Promise<unknown>): Promise<number> {
+  async function allowedOf240(
+    fleet: RedisFleet,
+    disturb?: () => Promise<unknown>,
+  ): Promise<number> {
     for (;;) {
       const startedAt = await redisMs();
       const key = randomUUID();
@@ -58,7 +61,7 @@ describe('three instances on one Redis', () => {
   ]) {
     it(`${JSON.stringify(limit)}: allow 100 despite script flushes and wrong clocks`, async () => {
       const clockOffsets = [HOUR, -HOUR, 0];
-      await using fleet = await startFleet({
+      await using fleet = await startRedisFleet({
         redisUrl: redis.url,
         upstream: upstream.url,
         limit,
@@ -71,7 +74,11 @@ describe('three instances on one Redis', () => {
 
   it('token-bucket: allow the burst and the units refilled during the test', async () => {
     const limit = { algorithm: 'token-bucket', rate: '100/1m' };
-    await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit });
+    await using fleet = await startRedisFleet({
+      redisUrl: redis.url,
+      upstream: upstream.url,
+      limit,
+    });
     const startedAt = await redisMs();
     const allowed = count(await fleet.offer(80, 'bucket'), 200);
     // Redis's time is known to the second.
@@ -94,7 +101,7 @@ describe('three instances on one Redis', () => {
       reply.end('ok');
     });
     const limit = { algorithm: 'concurrency', max: 50 };
-    await using fleet = await startFleet({ redisUrl: redis.url, upstream: slow.url, limit });
+    await using fleet = await startRedisFleet({ redisUrl: redis.url, upstream: slow.url, limit });
     const offered = fleet.offer(60, 'slow');
     await eventually('50 requests are in flight', () => inFlight === 50);
     assert.equal(count(await fleet.offer(20, 'slow'), 429), 60);
@@ -118,7 +125,11 @@ describe('three instances on one Redis', () => {
 
   it('keep their counts over a restart of Redis, and deny requests until it is back', async () => {
     const limit = { algorithm: 'fixed-window', rate: `100/${ENDLESS}`, onFailure: 'deny' };
-    await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit });
+    await using fleet = await startRedisFleet({
+      redisUrl: redis.url,
+      upstream: upstream.url,
+      limit,
+    });
     const answers = await fleet.offer(20, 'restarted');
     assert.equal(count(answers, 200), 60);
     const [during] = await Promise.all([fleet.offer(10, 'restarted'), redis.restart()]);

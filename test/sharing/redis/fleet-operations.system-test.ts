@@ -10,8 +10,8 @@ import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
-import type { Fleet, FleetOptions } from '../../support/instances/redis-fleet.ts';
-import { count, fleetConfig, startFleet } from '../../support/instances/redis-fleet.ts';
+import type { RedisFleet, RedisFleetOptions } from '../../support/instances/redis-fleet.ts';
+import { count, fleetConfig, startRedisFleet } from '../../support/instances/redis-fleet.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -63,8 +63,11 @@ async function reset(
 }
 
 /** Starts a fleet whose time passes only when the test advances it, and during its shutdown. */
-async function startFleetOn(clock: VirtualClockForSockets, options: FleetOptions): Promise<Fleet> {
-  const fleet = await startFleet({ ...options, clock });
+async function startFleetOn(
+  clock: VirtualClockForSockets,
+  options: RedisFleetOptions,
+): Promise<RedisFleet> {
+  const fleet = await startRedisFleet({ ...options, clock });
   return {
     ...fleet,
     [Symbol.asyncDispose]: async () => {
@@ -119,7 +122,7 @@ describe('instances on one Redis', () => {
       { algorithm: 'token-bucket', rate: '5/1h' },
       { algorithm: 'concurrency', max: 5 },
     ]) {
-      await using fleet = await startFleet({
+      await using fleet = await startRedisFleet({
         redisUrl: redis.url,
         upstream: upstream.url,
         limit,
@@ -190,7 +193,11 @@ describe('a failure', () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
     const limit = { rate: `300/${ENDLESS}`, algorithm: 'fixed-window', onFailure: 'local' };
-    await using fleet = await startFleet({ redisUrl: redis.url, upstream: upstream.url, limit });
+    await using fleet = await startRedisFleet({
+      redisUrl: redis.url,
+      upstream: upstream.url,
+      limit,
+    });
     await eventually(
       'all are live',
       async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '3',
@@ -219,7 +226,7 @@ describe('a failure', () => {
     const port = await freePort();
     const limit = { rate: `300/${ENDLESS}`, algorithm: 'fixed-window', onFailure: 'local' };
     const redisUrl = `redis://127.0.0.1:${port}`;
-    await using fleet = await startFleet({
+    await using fleet = await startRedisFleet({
       redisUrl,
       upstream: upstream.url,
       limit,
@@ -252,7 +259,7 @@ describe('a failure', () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
     const limit = { rate: '300/1h' };
-    await using fleet = await startFleet({
+    await using fleet = await startRedisFleet({
       redisUrl: redis.url,
       upstream: upstream.url,
       limit,
@@ -283,7 +290,7 @@ describe('a failure', () => {
     // The permits must survive the pauses of a busy machine until the crash.
     const limit = { algorithm: 'concurrency', max: 4, leaseTime: '5s' };
     const options = { redisUrl: redis.url, upstream: upstream.url, limit, gateways: 1 };
-    await using fleet = await startFleet(options);
+    await using fleet = await startRedisFleet(options);
     await using doomed = await startAsChildProcess({ config: fleetConfig(options) });
     const [survivor] = fleet.gateways;
     assert.ok(survivor);

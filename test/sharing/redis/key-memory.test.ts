@@ -10,9 +10,9 @@ import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scrip
 import { readPage } from '../../support/docs/markdown.ts';
 import {
   checkOf,
-  gatewayOn,
   redisKey,
   reserveIn,
+  startRedisStrategy,
 } from '../../support/instances/redis-strategies.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { ENDLESS_MS } from '../../support/time/endless-window.ts';
@@ -38,7 +38,7 @@ function documentedBound(): { bytes: number; inFlight: number } {
 describe('the memory of one counter', () => {
   it('stays within the documented maximum for every key, algorithm and count', async (t) => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: PATIENCE_MS },
     );
@@ -74,7 +74,7 @@ describe('the memory of one counter', () => {
     t.after(() => client.disconnect());
     let now = Date.now();
     await client.set(TIME_KEY, now);
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: PATIENCE_MS, scripts: virtualScripts() },
     );
@@ -97,7 +97,7 @@ describe('the memory of one counter', () => {
 
   it('is zero for a request that another limit denies', async () => {
     await using redis = await startRedis();
-    await using gateway = await gatewayOn(
+    await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: PATIENCE_MS },
     );

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { metric } from '../../support/instances/metrics.ts';
-import { count, startFleet } from '../../support/instances/redis-fleet.ts';
+import { count, startRedisFleet } from '../../support/instances/redis-fleet.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { Upstream } from '../../support/stand-ins/upstream.ts';
@@ -24,7 +24,7 @@ describe('instances with leases', () => {
 
   it('together stay within the limit, partly from memory, and charge Redis correctly', async () => {
     const limit = { rate: `2000/${ENDLESS}`, algorithm: 'fixed-window', lease: 'auto' };
-    await using fleet = await startFleet({
+    await using fleet = await startRedisFleet({
       redisUrl: redis.url,
       upstream: upstream.url,
       limit,

@@ -11,9 +11,9 @@ import {
   assertOrdered,
   checkOf,
   forever,
-  gatewayOn,
-  gatewaysOn,
   redisKey,
+  startRedisStrategies,
+  startRedisStrategy,
 } from '../../support/instances/redis-strategies.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -28,7 +28,9 @@ before(async () => {
 after(() => cluster.stop());
 
 strategyConformance('redis over a cluster', async () => {
-  const { strategy, connection } = await gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });
+  const { strategy, connection } = await startRedisStrategy(cluster.addresses, {
+    timeoutMs: PATIENCE_MS,
+  });
   return {
     strategy,
     settlesLater: true,
@@ -37,13 +39,13 @@ strategyConformance('redis over a cluster', async () => {
 });
 
 test('calls to one shard keep their order', async () => {
-  await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });
+  await using gateway = await startRedisStrategy(cluster.addresses, { timeoutMs: PATIENCE_MS });
   await assertOrdered(gateway);
 });
 
 test('an idle instance of a large fleet reconnects to a node that it has lost', async () => {
   const options = { timeoutMs: PATIENCE_MS, instances: 1_000 };
-  await using gateway = await gatewayOn(cluster.addresses, options);
+  await using gateway = await startRedisStrategy(cluster.addresses, options);
   const reconnected = new Set<string>();
   gateway.connection.onReconnect((node) => reconnected.add(node));
   const [node] = cluster.nodes;
@@ -58,7 +60,7 @@ test('reads the slot map although connecting to a node is slow', async () => {
   assert.ok(node !== undefined);
   await using slowLink = await startDelayProxy(node.port, 300);
   const addresses = [{ host: '127.0.0.1', port: slowLink.port }];
-  await using gateway = await gatewayOn(addresses, { timeoutMs: PATIENCE_MS });
+  await using gateway = await startRedisStrategy(addresses, { timeoutMs: PATIENCE_MS });
   await eventually('it knows the nodes', () => gateway.connection.nodeOf(0) !== undefined);
 });
 
@@ -68,7 +70,7 @@ test('explains that a node accepts no more clients', async () => {
   const operator = new Redis(address.port, address.host);
   await operator.config('SET', 'maxclients', '1');
   try {
-    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });
+    await using gateway = await startRedisStrategy(cluster.addresses, { timeoutMs: PATIENCE_MS });
     await eventually('the log names the fix', () =>
       gateway.logs.some((line) => line.includes('raise maxclients')),
     );
@@ -81,7 +83,7 @@ test('explains that a node accepts no more clients', async () => {
 describe('groups of checks on several shards', () => {
   let gateways: readonly TestGateway[];
   before(async () => {
-    gateways = await gatewaysOn(3, cluster.addresses, { timeoutMs: PATIENCE_MS });
+    gateways = await startRedisStrategies(3, cluster.addresses, { timeoutMs: PATIENCE_MS });
     await eventually('every gateway counts on every shard', async () => {
       for (const { strategy } of gateways) {
         for (let i = 0; i < 12; i++)

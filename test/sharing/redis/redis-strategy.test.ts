@@ -7,12 +7,12 @@ import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
 import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
 import { check, strategyConformance, WINDOWED } from '../../support/conformance/strategy.ts';
-import type { GatewayOptions, TestGateway } from '../../support/instances/redis-strategies.ts';
+import type { StrategyOptions, TestGateway } from '../../support/instances/redis-strategies.ts';
 import {
   forever,
-  gatewayOn,
   redisKey,
   reserveIn,
+  startRedisStrategy,
 } from '../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -21,8 +21,8 @@ import { PATIENCE_MS } from '../../support/time/patience.ts';
 
 const PERMIT: Policy = { algorithm: 'concurrency', limit: 1, permitTtlMs: 60_000 };
 
-function instanceOn({ port }: Redis, options: GatewayOptions = {}): Promise<TestGateway> {
-  return gatewayOn(
+function instanceOn({ port }: Redis, options: StrategyOptions = {}): Promise<TestGateway> {
+  return startRedisStrategy(
     { host: '127.0.0.1', port, database: 0 },
     { timeoutMs: PATIENCE_MS, ...options },
   );

@@ -8,9 +8,9 @@ import type { TestGateway } from '../../support/instances/redis-strategies.ts';
 import {
   checkOf,
   forever,
-  gatewayOn,
   reserveIn,
   sentinelAddress,
+  startRedisStrategy,
 } from '../../support/instances/redis-strategies.ts';
 import { hasEnded, spawnOwned } from '../../support/machine/child.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -30,7 +30,7 @@ describe('start', { concurrency: true }, () => {
   it('continues while all sentinels are frozen, and finds the primary later', async () => {
     await using sentinel = await startRedisSentinel();
     for (const each of sentinel.sentinels) each.freeze();
-    await using gateway = await gatewayOn(sentinelAddress(sentinel), { timeoutMs: 500 });
+    await using gateway = await startRedisStrategy(sentinelAddress(sentinel), { timeoutMs: 500 });
     await assert.rejects(reserveIn(gateway, ONE), UNREACHED);
     for (const each of sentinel.sentinels) each.thaw();
     await eventuallyCounts(gateway);
@@ -39,7 +39,7 @@ describe('start', { concurrency: true }, () => {
   it('continues while all sentinels are down', async () => {
     await using sentinel = await startRedisSentinel();
     for (const each of sentinel.sentinels) await each.stop();
-    await using gateway = await gatewayOn(sentinelAddress(sentinel), { timeoutMs: 500 });
+    await using gateway = await startRedisStrategy(sentinelAddress(sentinel), { timeoutMs: 500 });
     await assert.rejects(reserveIn(gateway, ONE), UNREACHED);
   });
 
@@ -50,7 +50,7 @@ describe('start', { concurrency: true }, () => {
     const error = t.mock.method(console, 'error', () => {});
     const connectionClock = new StoppableClock();
     await using gateway = await connectionClock.whileStopped(() =>
-      gatewayOn(sentinelAddress(sentinel), { timeoutMs: PATIENCE_MS, connectionClock }),
+      startRedisStrategy(sentinelAddress(sentinel), { timeoutMs: PATIENCE_MS, connectionClock }),
     );
     await eventuallyCounts(gateway);
     const [, second] = sentinel.sentinels;
@@ -74,7 +74,7 @@ describe('start', { concurrency: true }, () => {
       const isDown = async () => (await other.cli('CLUSTER', 'INFO')).includes('state:fail');
       await eventually('it is down', isDown, { every: 50 });
     }
-    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: PATIENCE_MS });
+    await using gateway = await startRedisStrategy(cluster.addresses, { timeoutMs: PATIENCE_MS });
     await assert.rejects(reserveIn(gateway, ONE), UNREACHED);
     await lost.restart();
     await eventuallyCounts(gateway);
@@ -83,7 +83,7 @@ describe('start', { concurrency: true }, () => {
   it('continues while the cluster is frozen, and uses it once it responds', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     for (const node of cluster.nodes) node.freeze();
-    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: 500 });
+    await using gateway = await startRedisStrategy(cluster.addresses, { timeoutMs: 500 });
     await assert.rejects(reserveIn(gateway, ONE), UNREACHED);
     for (const node of cluster.nodes) node.thaw();
     await eventuallyCounts(gateway);
@@ -97,8 +97,9 @@ describe('close', () => {
       new URL('../../support/instances/redis-strategies.ts', import.meta.url),
     );
     const script = `
-      import { gatewayOn } from ${JSON.stringify(module)};
-      const gateway = await gatewayOn(${JSON.stringify(cluster.addresses)}, { timeoutMs: 500 });
+      import { startRedisStrategy } from ${JSON.stringify(module)};
+      const addresses = ${JSON.stringify(cluster.addresses)};
+      const gateway = await startRedisStrategy(addresses, { timeoutMs: 500 });
       const keepAlive = setInterval(() => {}, 1_000);
       const signaled = new Promise((resolve) => process.once('SIGUSR2', resolve));
       console.log('started');

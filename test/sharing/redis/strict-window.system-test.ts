@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { seededRandom } from '../../../src/base/random.ts';
 import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { checkOf, fleetOn } from '../../support/instances/redis-strategies.ts';
+import { checkOf, startStrategyFleet } from '../../support/instances/redis-strategies.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { systemClockWith } from '../../support/time/system-clock-with.ts';
@@ -30,7 +30,7 @@ describe('a sliding window over three instances', () => {
     await using redis = await startRedis();
     let now = 1_700_000_000_000;
     await redis.cli('SET', TIME_KEY, String(now));
-    await using fleet = await fleetOn(
+    await using fleet = await startStrategyFleet(
       3,
       { host: '127.0.0.1', port: redis.port, database: 0 },
       {

@@ -11,9 +11,9 @@ import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 
 export const STORES = ['one Redis', 'three shards', 'leaders'] as const;
-export type Store = (typeof STORES)[number];
+export type StoreName = (typeof STORES)[number];
 
-export interface Fleet extends AsyncDisposable {
+export interface PairWithStore extends AsyncDisposable {
   readonly apps: readonly [RunningApp, RunningApp];
 }
 
@@ -21,7 +21,7 @@ const LOG = { level: 'error', access: 'off' };
 const PARTITIONS = 64;
 
 /** Starts a store, and two instances with this configuration that use it. */
-export async function startFleet(store: Store, config: object): Promise<Fleet> {
+export async function startPairWithStore(store: StoreName, config: object): Promise<PairWithStore> {
   await using stack = new AsyncDisposableStack();
   const settings = await startStore(store, stack);
   const start = async (own: object): Promise<RunningApp> =>
@@ -34,7 +34,7 @@ export async function startFleet(store: Store, config: object): Promise<Fleet> {
 }
 
 /** Starts one instance with this configuration on a cluster that the test controls. */
-export function startAppOn(cluster: RedisCluster, config: object): Promise<RunningApp> {
+export function startInProcessOn(cluster: RedisCluster, config: object): Promise<RunningApp> {
   return startInProcess({ log: LOG, ...clusterSettings(cluster), ...config });
 }
 
@@ -43,7 +43,10 @@ function clusterSettings({ nodes }: RedisCluster): object {
 }
 
 /** Starts the servers of a store, and returns the settings of each instance. */
-async function startStore(store: Store, stack: AsyncDisposableStack): Promise<[object, object]> {
+async function startStore(
+  store: StoreName,
+  stack: AsyncDisposableStack,
+): Promise<[object, object]> {
   switch (store) {
     case 'one Redis': {
       const settings = { redis: { url: stack.use(await startRedis()).url, timeout: PATIENCE } };

@@ -14,7 +14,7 @@ import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { Bursts, countStatuses, times } from './bursts.ts';
-import { startAppOn, untilUsed } from './fleets.ts';
+import { startInProcessOn, untilUsed } from './fleets.ts';
 
 const BY_KEY = { key: 'header:x-key', onFailure: 'deny' };
 const RATES = ['1000000/1d', '2000000/7d', '3000000/30d'];
@@ -52,7 +52,7 @@ describe('while the slot of a client moves, one key at a time', () => {
       '/strict': ['plan', 'permits', 'strict'],
     }).map(([path, limits]) => ({ match: { path }, upstream: 'app', limits }));
     const config = { upstreams: bursts.upstreams, routes, limits: LIMITS };
-    app = started.use(await startAppOn(cluster, config));
+    app = started.use(await startInProcessOn(cluster, config));
   });
   afterEach(() => bursts.finish());
   after(() => started.disposeAsync());
@@ -211,7 +211,7 @@ describe('redis-cli --cluster rebalance under traffic', () => {
     await using cluster = await startRedisCluster({ replicas: 0, empty: 1 });
     const newNode = cluster.nodes.at(-1);
     assert.ok(newNode);
-    await using app = await startAppOn(cluster, {
+    await using app = await startInProcessOn(cluster, {
       routes: [{ respond: { status: 200 }, limits: ['plan', 'permits'] }],
       limits: { plan: LIMITS.plan, permits: LIMITS.permits },
     });

@@ -4,8 +4,8 @@ import { after, afterEach, before, describe, it } from 'node:test';
 import { metric } from '../../support/instances/metrics.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { Bursts, countStatuses, times } from './bursts.ts';
-import type { Fleet } from './fleets.ts';
-import { STORES, startFleet, untilUsed } from './fleets.ts';
+import type { PairWithStore } from './fleets.ts';
+import { STORES, startPairWithStore, untilUsed } from './fleets.ts';
 
 const OWN = 2;
 const FLOOD = 40;
@@ -108,7 +108,7 @@ const ROUTES = [
 ].map(({ path, limits }) => ({ match: { path }, upstream: 'app', limits }));
 
 /** Creates the customers, and waits until all instances know them. */
-async function createTeams({ apps }: Fleet): Promise<void> {
+async function createTeams({ apps }: PairWithStore): Promise<void> {
   const customers = Object.fromEntries(Object.entries(TEAMS).map(([id, team]) => [id, { team }]));
   const response = await fetch(`${apps[0].adminUrl}/v1/customers`, {
     method: 'PUT',
@@ -130,12 +130,12 @@ for (const store of STORES) {
   describe(`a shared limit with ${store}`, () => {
     const started = new AsyncDisposableStack();
     let bursts: Bursts;
-    let fleet: Fleet;
+    let fleet: PairWithStore;
     before(async () => {
       bursts = started.use(await Bursts.start());
       const { upstreams } = bursts;
       const config = { customers: 'header:x-key', upstreams, routes: ROUTES, limits: LIMITS };
-      fleet = started.use(await startFleet(store, config));
+      fleet = started.use(await startPairWithStore(store, config));
       await createTeams(fleet);
     });
     afterEach(() => bursts.finish());

@@ -8,8 +8,8 @@ import fc from 'fast-check';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { ENDLESS } from '../../support/time/endless-window.ts';
 import { Bursts, countStatuses, times } from './bursts.ts';
-import type { Fleet, Store } from './fleets.ts';
-import { startFleet } from './fleets.ts';
+import type { PairWithStore, StoreName } from './fleets.ts';
+import { startPairWithStore } from './fleets.ts';
 
 const MOST_REQUESTS = 24;
 const BAN_AFTER = 3;
@@ -102,7 +102,7 @@ interface Result {
   readonly waits: readonly number[];
 }
 
-async function play({ apps }: Fleet, bursts: Bursts, scenario: Scenario): Promise<Result> {
+async function play({ apps }: PairWithStore, bursts: Bursts, scenario: Scenario): Promise<Result> {
   const key = scenario.name;
   const outcomes = [];
   for (const size of scenario.bursts) {
@@ -121,9 +121,9 @@ async function play({ apps }: Fleet, bursts: Bursts, scenario: Scenario): Promis
   return { statuses: outcomes.map(countStatuses), bans, waits };
 }
 
-async function playAll(store: Store): Promise<Result[]> {
+async function playAll(store: StoreName): Promise<Result[]> {
   await using bursts = await Bursts.start();
-  await using fleet = await startFleet(store, {
+  await using fleet = await startPairWithStore(store, {
     upstreams: bursts.upstreams,
     routes: SCENARIOS.flatMap(routesOf),
     limits: Object.fromEntries(SCENARIOS.flatMap(({ limits }) => Object.entries(limits))),

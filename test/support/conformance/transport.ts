@@ -11,7 +11,7 @@ import type {
 } from '../../../src/extensions/peers/transport/transport.ts';
 import { eventually } from '../time/eventually.ts';
 
-export interface Network {
+export interface TransportNetwork {
   /**
    * Creates an instance without starting it.
    * @param address of a stopped instance to replace
@@ -41,13 +41,16 @@ class Inbox implements TransportHandler {
   }
 }
 
-export interface TestInstance {
+export interface TestTransport {
   readonly transport: Transport;
   readonly address: string;
   readonly inbox: Inbox;
 }
 
-export async function startInstance(network: Network, address?: string): Promise<TestInstance> {
+export async function startTransport(
+  network: TransportNetwork,
+  address?: string,
+): Promise<TestTransport> {
   const instance = await network.create(address);
   const inbox = new Inbox();
   instance.transport.receive(inbox);
@@ -56,7 +59,7 @@ export async function startInstance(network: Network, address?: string): Promise
 }
 
 /** Sends `text` until it arrives. */
-export async function deliver(from: TestInstance, to: TestInstance, text: string): Promise<void> {
+export async function deliver(from: TestTransport, to: TestTransport, text: string): Promise<void> {
   await eventually(
     `a message of ${text.length} bytes arrives`,
     () => {
@@ -77,15 +80,15 @@ export function isPeerError(refused: boolean): (error: unknown) => boolean {
   };
 }
 
-export function transportConformance(name: string, make: () => Promise<Network>): void {
+export function transportConformance(name: string, make: () => Promise<TransportNetwork>): void {
   describe(`${name} conforms to the contract of a transport`, () => {
-    let network: Network;
-    let a: TestInstance;
-    let b: TestInstance;
+    let network: TransportNetwork;
+    let a: TestTransport;
+    let b: TestTransport;
     before(async () => {
       network = await make();
-      a = await startInstance(network);
-      b = await startInstance(network);
+      a = await startTransport(network);
+      b = await startTransport(network);
     });
     after(async () => {
       await a.transport.stop();
@@ -106,9 +109,9 @@ export function transportConformance(name: string, make: () => Promise<Network>)
 
     it('can send the same buffer to several peers', async () => {
       const others = await Promise.all([
-        startInstance(network),
-        startInstance(network),
-        startInstance(network),
+        startTransport(network),
+        startTransport(network),
+        startTransport(network),
       ]);
       const bytes = Buffer.from('the same for all');
       await eventually('all have received it', () => {
@@ -184,12 +187,12 @@ export function transportConformance(name: string, make: () => Promise<Network>)
     });
 
     it('detects a stopped peer, and reaches it again after a restart', async () => {
-      const c = await startInstance(network);
+      const c = await startTransport(network);
       await deliver(a, c, 'before the restart');
       await c.transport.stop();
       await assert.rejects(a.transport.request(c.address, Buffer.from('?')), isPeerError(true));
       a.transport.send(c.address, Buffer.from('lost'));
-      const again = await startInstance(network, c.address);
+      const again = await startTransport(network, c.address);
       assert.equal(again.address, c.address);
       await deliver(a, again, 'after the restart');
       assert.equal(String(await a.transport.request(again.address, Buffer.from('?'))), '?');
@@ -210,7 +213,7 @@ export function transportConformance(name: string, make: () => Promise<Network>)
     });
 
     it('sends nothing after it has stopped', async () => {
-      const c = await startInstance(network);
+      const c = await startTransport(network);
       await deliver(c, a, 'before stopping');
       const pending = c.transport.request(a.address, Buffer.alloc(4 << 20));
       const failed = assert.rejects(pending, isPeerError(false));

@@ -204,7 +204,7 @@ export interface Seen {
   readonly status: number;
 }
 
-export interface Load {
+export interface RequestLoad {
   readonly seen: readonly Seen[];
   /** Requests that were not sent because too many were waiting for that instance. */
   readonly skipped: readonly number[];
@@ -216,12 +216,12 @@ const TICK_MS = 10;
 const MAX_WAITING = 100;
 
 /** Sends this number of requests per second to each instance, evenly, whatever the responses. */
-export function startLoad(
+export function startRequestLoad(
   instances: readonly PeerInstance[],
   perSecond: number,
   path = '/shared',
   key = 'k',
-): Load {
+): RequestLoad {
   const seen: Seen[] = [];
   const skipped = instances.map(() => 0);
   let running = true;

@@ -7,14 +7,14 @@ import { systemClockWith } from '../time/system-clock-with.ts';
 import type { RunningApp } from './app.ts';
 import { startInProcess } from './app.ts';
 
-export interface Answer {
+export interface TimedAnswer {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | string[] | undefined>>;
   readonly body: string;
   readonly ms: number;
 }
 
-export interface FleetOptions {
+export interface RedisFleetOptions {
   readonly redisUrl: string;
   readonly upstream: string;
   readonly limit: object;
@@ -28,13 +28,13 @@ export interface FleetOptions {
   readonly assumed?: number;
 }
 
-export interface Fleet extends AsyncDisposable {
+export interface RedisFleet extends AsyncDisposable {
   readonly gateways: readonly RunningApp[];
   /** Sends `perGateway` requests with this key to each instance at once. */
-  offer(perGateway: number, key: string): Promise<Answer[]>;
+  offer(perGateway: number, key: string): Promise<TimedAnswer[]>;
 }
 
-export function fleetConfig(options: FleetOptions): object {
+export function fleetConfig(options: RedisFleetOptions): object {
   return {
     listen: '127.0.0.1:0',
     admin: { listen: '127.0.0.1:0' },
@@ -51,7 +51,7 @@ export function fleetConfig(options: FleetOptions): object {
   };
 }
 
-export async function startFleet(options: FleetOptions): Promise<Fleet> {
+export async function startRedisFleet(options: RedisFleetOptions): Promise<RedisFleet> {
   const count = options.gateways ?? 3;
   const config = fleetConfig(options);
   const gateways = await Promise.all(
@@ -81,7 +81,12 @@ export async function startFleet(options: FleetOptions): Promise<Fleet> {
   };
 }
 
-export async function ask(agent: Agent, url: string, key: string, path = '/'): Promise<Answer> {
+export async function ask(
+  agent: Agent,
+  url: string,
+  key: string,
+  path = '/',
+): Promise<TimedAnswer> {
   const started = performance.now();
   const response = await request(url + path, { dispatcher: agent, headers: { 'x-api-key': key } });
   const body = await response.body.text();
@@ -93,6 +98,6 @@ export async function ask(agent: Agent, url: string, key: string, path = '/'): P
   };
 }
 
-export function count(answers: readonly Answer[], status: number): number {
+export function count(answers: readonly TimedAnswer[], status: number): number {
   return answers.filter((a) => a.status === status).length;
 }

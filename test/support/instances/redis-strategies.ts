@@ -57,7 +57,7 @@ export interface TestGateway extends AsyncDisposable {
   readonly batches: number[];
 }
 
-export interface GatewayOptions {
+export interface StrategyOptions {
   /** Of the strategy. By default, it is a real clock that stands still during the start. */
   readonly clock?: Clock;
   /** The clock of the connection, which is real by default. */
@@ -90,9 +90,9 @@ function withScripts(runner: ScriptRunner, scripts: Record<string, LuaScript>): 
   };
 }
 
-export async function gatewayOn(
+export async function startRedisStrategy(
   where: RedisCluster['addresses'] | PrimaryAddress,
-  options: GatewayOptions = {},
+  options: StrategyOptions = {},
 ): Promise<TestGateway> {
   const realClock = new StoppableClock();
   const { clock = realClock, timeoutMs = 250, access = NO_CREDENTIALS } = options;
@@ -136,21 +136,23 @@ export async function gatewayOn(
   return { strategy, connection, logs, errors, batches, [Symbol.asyncDispose]: close };
 }
 
-export function gatewaysOn(
+export function startRedisStrategies(
   count: number,
-  where: Parameters<typeof gatewayOn>[0],
-  options: GatewayOptions = {},
+  where: Parameters<typeof startRedisStrategy>[0],
+  options: StrategyOptions = {},
 ): Promise<TestGateway[]> {
-  return Promise.all(Array.from({ length: count }, () => gatewayOn(where, options)));
+  return Promise.all(Array.from({ length: count }, () => startRedisStrategy(where, options)));
 }
 
 export interface TestFleet extends AsyncDisposable {
   readonly gateways: readonly TestGateway[];
 }
 
-/** As {@link gatewaysOn}; all end with the scope. */
-export async function fleetOn(...args: Parameters<typeof gatewaysOn>): Promise<TestFleet> {
-  const gateways = await gatewaysOn(...args);
+/** As {@link startRedisStrategies}; all end with the scope. */
+export async function startStrategyFleet(
+  ...args: Parameters<typeof startRedisStrategies>
+): Promise<TestFleet> {
+  const gateways = await startRedisStrategies(...args);
   return {
     gateways,
     [Symbol.asyncDispose]: async () => {
@@ -180,7 +182,7 @@ export interface CheckResult {
   readonly outcome: 'allowed' | 'denied' | (string & {});
 }
 
-export interface Load {
+export interface CheckLoad {
   readonly seen: CheckResult[];
   /** Stops sending; resolves when every check has ended. */
   stop(): Promise<void>;
@@ -200,7 +202,7 @@ const TICK_MS = 5;
  * Sends checks to the instances in round-robin order, at a steady rate, even if earlier checks have
  * not ended.
  */
-export function startLoad({ gateways, policy, counter, perSecond }: LoadOptions): Load {
+export function startCheckLoad({ gateways, policy, counter, perSecond }: LoadOptions): CheckLoad {
   const seen: CheckResult[] = [];
   const open = new Set<Promise<void>>();
   let n = 0;

@@ -12,7 +12,7 @@ export const SHOP = {
 };
 
 /** Starts an instance. `admin` calls its admin API, and `statusOf` sends a request with a key. */
-export async function startInstance(config: Parameters<typeof startInProcess>[0] = SHOP) {
+export async function startShop(config: Parameters<typeof startInProcess>[0] = SHOP) {
   const app = await startInProcess(config);
   return {
     app,

@@ -16,7 +16,7 @@ interface Seen {
 }
 
 /** An instance with real sockets, stopped after the test. */
-export interface Instance {
+export interface TestMessenger {
   readonly self: Peer;
   readonly transport: Transport;
   readonly rejected: PeerRejection[];
@@ -38,10 +38,10 @@ interface InstanceOptions {
   readonly format?: number;
 }
 
-export async function startInstance(
+export async function startMessenger(
   name: TransportName,
   options: InstanceOptions = {},
-): Promise<Instance> {
+): Promise<TestMessenger> {
   const instance = await network(name).create();
   await instance.transport.start();
   running.push(instance.transport);
@@ -51,10 +51,10 @@ export async function startInstance(
   };
   const [rejected, counted, senders, warnings, sent]: [
     PeerRejection[],
-    Instance['counted'],
+    TestMessenger['counted'],
     Peer[],
     string[],
-    Instance['sent'],
+    TestMessenger['sent'],
   ] = [[], [], [], [], []];
   const send = instance.transport.send.bind(instance.transport);
   instance.transport.send = (to, bytes) => {

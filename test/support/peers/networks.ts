@@ -6,7 +6,7 @@ import type { TransportOptions } from '../../../src/extensions/peers/transport/t
 import { TcpTransport } from '../../../src/extensions/peers/transport/tcp-transport.ts';
 import type { Transport } from '../../../src/extensions/peers/transport/transport.ts';
 import { UdpTransport } from '../../../src/extensions/peers/transport/udp-transport.ts';
-import type { Network } from '../conformance/transport.ts';
+import type { TransportNetwork } from '../conformance/transport.ts';
 import { freePort } from '../machine/free-port.ts';
 
 /** False in many containers. */
@@ -38,7 +38,7 @@ export function network(
   options: Partial<TransportOptions> = {},
   rejections: PeerRejection[] = [],
   ip = '127.0.0.1',
-): Network {
+): TransportNetwork {
   const text = ip.includes(':') ? `[${ip}]` : ip;
   return {
     create: async (address) => {

@@ -134,7 +134,7 @@ function lua({ redisPort, limit, twoLimits = false }: Setting): string {
  * The upstream of all proxies. Responds at once with 200 and a small body, or with 64 KiB for
  * `/64k`.
  */
-export async function startUpstream(dir: string): Promise<Upstream> {
+export async function startNginxUpstream(dir: string): Promise<Upstream> {
   const port = await freePort();
   const http2Port = await freePort();
   writeFileSync(join(dir, '64k'), 'x'.repeat(65_536));

@@ -10,7 +10,7 @@ import { createCertificates } from '../../../test/support/inputs/certificates.ts
 import type { Redis } from '../../../test/support/servers/redis.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
 import type { Running, Setting } from '../contestant.ts';
-import { startUpstream } from '../contestants/nginx.ts';
+import { startNginxUpstream } from '../contestants/nginx.ts';
 import type { LimitsRun, Outcome } from './counts.ts';
 import { countOutcomes } from './counts.ts';
 import { FailoverCluster } from './failover-cluster.ts';
@@ -84,7 +84,7 @@ async function startFleets(cleanup: AsyncDisposableStack): Promise<Deployments[]
   const createDir = () => mkdtempSync(join(root, 'server-'));
   const stop = (server: Running) => server.stop();
   const certificate = cleanup.adopt(await createCertificates(), (files) => files.remove());
-  const upstream = cleanup.adopt(await startUpstream(createDir()), stop);
+  const upstream = cleanup.adopt(await startNginxUpstream(createDir()), stop);
   // The instances stop together, because each copy of Envoy's service takes three seconds to stop.
   const instances: Running[] = [];
   cleanup.defer(async () => {

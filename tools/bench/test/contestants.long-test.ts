@@ -19,7 +19,7 @@ import { requireServer } from '../../../test/support/servers/servers.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 import type { Running, Setting, StartProxy } from '../contestant.ts';
 import { startEnvoy } from '../contestants/envoy.ts';
-import { startNginx, startUpstream } from '../contestants/nginx.ts';
+import { startNginx, startNginxUpstream } from '../contestants/nginx.ts';
 import { onCluster } from '../contestants/on-cluster.ts';
 import { buildImage, startShippedSluice } from '../contestants/shipped-sluice.ts';
 import { startSluice } from '../contestants/sluice.ts';
@@ -44,7 +44,7 @@ async function startWithUpstream(
   const certificate = await createCertificates();
   cleanup.defer(() => certificate.remove());
   mkdirSync(join(dir, 'upstream'));
-  const upstream = await startUpstream(join(dir, 'upstream'));
+  const upstream = await startNginxUpstream(join(dir, 'upstream'));
   cleanup.defer(() => upstream.stop());
   const proxy = await start({ ...setting, dir, upstream, certificate, http2: false, tls: false });
   cleanup.defer(() => proxy.stop());

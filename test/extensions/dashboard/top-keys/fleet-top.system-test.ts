@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import type { Snapshot } from '../../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { startAsChildProcess } from '../../../support/instances/gateway-process.ts';
-import { fleetConfig, startFleet } from '../../../support/instances/redis-fleet.ts';
+import { fleetConfig, startRedisFleet } from '../../../support/instances/redis-fleet.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -35,7 +35,7 @@ describe('the busiest keys of all instances', () => {
       limit: { rate: '10/1h' },
       gateways: 2,
     };
-    await using fleet = await startFleet(options);
+    await using fleet = await startRedisFleet(options);
     await using last = await startAsChildProcess({ config: fleetConfig(options) });
     const [first] = fleet.gateways;
     assert.ok(first !== undefined);

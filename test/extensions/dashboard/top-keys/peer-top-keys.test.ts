@@ -17,7 +17,7 @@ import type {
   MemberState,
   Receiver,
 } from '../../../../src/extensions/peers/peer.ts';
-import { startInstance, stopInstances } from '../../../support/peers/messengers.ts';
+import { startMessenger, stopInstances } from '../../../support/peers/messengers.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 
 afterEach(stopInstances);
@@ -89,10 +89,10 @@ const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resol
 describe('the busiest keys of all instances', () => {
   it('are added up over real sockets, listing peers that are down or lack the limit', async () => {
     const instances = [
-      await startInstance('udp'),
-      await startInstance('udp'),
-      await startInstance('udp'),
-      await startInstance('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
     ];
     const addresses = instances.map(({ self }) => self.address);
     const [a = '', , , d = ''] = addresses;

@@ -13,7 +13,7 @@ import type { PrimaryAddress } from '../../../../src/redis/connections/redis-con
 import type { ScriptRunner } from '../../../../src/redis/lua-script.ts';
 import { CounterMemory } from '../../../../src/sharing/counter-map.ts';
 import type { TestGateway } from '../../../support/instances/redis-strategies.ts';
-import { gatewayOn } from '../../../support/instances/redis-strategies.ts';
+import { startRedisStrategy } from '../../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
@@ -71,11 +71,11 @@ interface Instance extends AsyncDisposable {
 }
 
 async function instanceOn(
-  where: Parameters<typeof gatewayOn>[0],
+  where: Parameters<typeof startRedisStrategy>[0],
   settings: Settings = {},
   live = 1,
 ): Promise<Instance> {
-  const gateway = await gatewayOn(where, { clock: realClock, timeoutMs: PATIENCE_MS });
+  const gateway = await startRedisStrategy(where, { clock: realClock, timeoutMs: PATIENCE_MS });
   const options = { ...optionsFor(gateway), liveInstances: () => live };
   const compatible = new HitCounters({ ...SETTINGS, ...settings }, options);
   const exact = new ExactCounters({ ...SETTINGS, ...settings }, options);
@@ -160,7 +160,7 @@ describe('counters of envoyproxy/ratelimit', () => {
 
   it('report common errors, so that connections to a former primary are replaced', async () => {
     await using own = await startRedis();
-    await using gateway = await gatewayOn(addressOf(own), {
+    await using gateway = await startRedisStrategy(addressOf(own), {
       clock: realClock,
       timeoutMs: PATIENCE_MS,
     });

@@ -14,8 +14,8 @@ import type { PeerStoreOptions } from '../../../../src/extensions/peers/leaders/
 import { PeerStore } from '../../../../src/extensions/peers/leaders/peer-store.ts';
 import { PeerLink } from '../../../../src/extensions/peers/leaders/wire/peer-link.ts';
 import type { Channel, Member, Membership } from '../../../../src/extensions/peers/peer.ts';
-import type { Instance } from '../../../support/peers/messengers.ts';
-import { startInstance, stopInstances } from '../../../support/peers/messengers.ts';
+import type { TestMessenger } from '../../../support/peers/messengers.ts';
+import { startMessenger, stopInstances } from '../../../support/peers/messengers.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
 
@@ -63,7 +63,7 @@ class TestMembership implements Membership {
   peers: readonly Member[] = [];
   readonly visibleShare = 1;
   readonly isReached = true;
-  constructor(self: Instance['self']) {
+  constructor(self: TestMessenger['self']) {
     this.self = self;
   }
   get all(): readonly Member[] {
@@ -74,7 +74,7 @@ class TestMembership implements Membership {
 }
 
 interface TestPeer {
-  readonly instance: Instance;
+  readonly instance: TestMessenger;
   readonly address: string;
   readonly membership: TestMembership;
   readonly leadership: AssignedLeadership;
@@ -98,7 +98,7 @@ function narrowed(channel: Channel, maxBytes: number): Channel {
 async function startPeer(
   options: { address?: string; incarnation?: number; maxBytes?: number; timeoutMs?: number } = {},
 ): Promise<TestPeer> {
-  const instance = await startInstance('tcp', options);
+  const instance = await startMessenger('tcp', options);
   const membership = new TestMembership(instance.self);
   const leadership = new AssignedLeadership();
   const { maxBytes } = options;

@@ -20,8 +20,8 @@ import {
   MAX_REQUEST,
   REQUEST_TIMEOUT_MS,
 } from '../../../../src/extensions/peers/transport/transport.ts';
-import type { TestInstance } from '../../../support/conformance/transport.ts';
-import { isPeerError, startInstance } from '../../../support/conformance/transport.ts';
+import type { TestTransport } from '../../../support/conformance/transport.ts';
+import { isPeerError, startTransport } from '../../../support/conformance/transport.ts';
 import { network } from '../../../support/peers/networks.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
@@ -70,17 +70,17 @@ class Relay {
 for (const name of ['udp', 'tcp'] as const) {
   describe(`requests to a peer with ${name}`, () => {
     let clock: VirtualClock;
-    let sender: TestInstance;
-    let peer: TestInstance;
+    let sender: TestTransport;
+    let peer: TestTransport;
     let relay: Relay;
     let address: string;
     let rejections: PeerRejection[];
 
     beforeEach(async () => {
       clock = new VirtualClock();
-      sender = await startInstance(network(name, { clock }));
+      sender = await startTransport(network(name, { clock }));
       rejections = [];
-      peer = await startInstance(network(name, { clock }, rejections));
+      peer = await startTransport(network(name, { clock }, rejections));
       relay = new Relay();
       await relay.start(peer.address);
       address = relay.address;

@@ -7,10 +7,10 @@ import { codeOf } from '../../../../src/base/errors.ts';
 import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
 import type { PeerRejection } from '../../../../src/base/vocabulary/telemetry.ts';
 import { sendAndResetSync } from '../../../support/clients/resets.ts';
-import type { TestInstance } from '../../../support/conformance/transport.ts';
+import type { TestTransport } from '../../../support/conformance/transport.ts';
 import {
   deliver,
-  startInstance,
+  startTransport,
   transportConformance,
 } from '../../../support/conformance/transport.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
@@ -23,14 +23,14 @@ if (HAS_IPV6) transportConformance('tcp over IPv6', async () => network('tcp', {
 describe('messages over TCP', () => {
   let clock: VirtualClock;
   let rejections: PeerRejection[];
-  let instance: TestInstance;
+  let instance: TestTransport;
   let peer: Server;
   let accepted: Socket[];
   let address: string;
   beforeEach(async () => {
     clock = new VirtualClock();
     rejections = [];
-    instance = await startInstance(network('tcp', { clock }, rejections));
+    instance = await startTransport(network('tcp', { clock }, rejections));
     accepted = [];
     peer = createServer((socket) => {
       socket.on('error', () => {});
@@ -68,7 +68,7 @@ describe('messages over TCP', () => {
   });
 
   it('are not read from a connection that was reset before it was accepted', async (t) => {
-    const other = await startInstance(network('tcp'));
+    const other = await startTransport(network('tcp'));
     t.after(() => other.transport.stop());
     const port = Number(instance.address.split(':')[1]);
 
@@ -79,7 +79,7 @@ describe('messages over TCP', () => {
   });
 
   it('to a peer that does not read are dropped and counted, and delay no others', async (t) => {
-    const other = await startInstance(network('tcp'));
+    const other = await startTransport(network('tcp'));
     t.after(() => other.transport.stop());
     const block = Buffer.alloc(60_000);
     for (let i = 0; i < 2_000; i++) {
@@ -130,7 +130,7 @@ describe('messages over TCP', () => {
   }
 
   it('use one connection as long as the peer sends acknowledgments', async () => {
-    const other = await startInstance(network('tcp', { clock }));
+    const other = await startTransport(network('tcp', { clock }));
     let connections = 0;
     instance.inbox.respond = () => undefined;
     const admit = other.inbox.admit.bind(other.inbox);
@@ -182,7 +182,7 @@ describe('messages over TCP', () => {
       clock.advance(50);
       await new Promise((resolve) => setImmediate(resolve));
     }
-    const again = await startInstance(network('tcp'), address);
+    const again = await startTransport(network('tcp'), address);
     again.transport.send(instance.address, Buffer.from('hello'));
     await eventually('the peer connects', () => instance.inbox.messages.length === 1);
     instance.transport.send(address, Buffer.from('a call'));
@@ -195,18 +195,18 @@ describe('messages over TCP', () => {
 
   it('reach a restarted peer', async () => {
     const net = network('tcp');
-    const [a, b] = [await startInstance(net), await startInstance(net)];
+    const [a, b] = [await startTransport(net), await startTransport(net)];
     await deliver(a, b, 'one');
     await b.transport.stop();
     for (let i = 0; i < 20; i++) a.transport.send(b.address, Buffer.from('lost'));
-    const again = await startInstance(net, b.address);
+    const again = await startTransport(net, b.address);
     await deliver(a, again, 'two');
     await a.transport.stop();
     await again.transport.stop();
   });
 
   it('do not keep idle connections open', async () => {
-    const other = await startInstance(network('tcp', { clock }));
+    const other = await startTransport(network('tcp', { clock }));
     instance.transport.send(other.address, Buffer.from('hello'));
     await eventually('the message arrives', () => {
       endIteration();

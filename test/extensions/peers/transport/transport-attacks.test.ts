@@ -18,8 +18,8 @@ import {
   REQUEST,
 } from '../../../../src/extensions/peers/transport/frame.ts';
 import { MAX_PENDING_REQUESTS } from '../../../../src/extensions/peers/transport/transport.ts';
-import type { TestInstance } from '../../../support/conformance/transport.ts';
-import { isPeerError, startInstance } from '../../../support/conformance/transport.ts';
+import type { TestTransport } from '../../../support/conformance/transport.ts';
+import { isPeerError, startTransport } from '../../../support/conformance/transport.ts';
 import { network } from '../../../support/peers/networks.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
@@ -29,10 +29,10 @@ for (const name of ['udp', 'tcp'] as const) {
   describe(`the peer port with ${name}`, () => {
     const clock = new VirtualClock();
     const rejections: PeerRejection[] = [];
-    let instance: TestInstance;
+    let instance: TestTransport;
     let port: number;
     before(async () => {
-      instance = await startInstance(network(name, { clock, maxConnections: 200 }, rejections));
+      instance = await startTransport(network(name, { clock, maxConnections: 200 }, rejections));
       port = Number(/\d+$/.exec(instance.address)?.[0]);
     });
     after(() => instance.transport.stop());
@@ -49,7 +49,7 @@ for (const name of ['udp', 'tcp'] as const) {
     }
     /** Asserts that a new peer can connect and gets a response. */
     async function works(): Promise<true> {
-      const { transport } = await startInstance(network(name));
+      const { transport } = await startTransport(network(name));
       try {
         const response = await transport.request(instance.address, Buffer.from('ping'));
         assert.equal(String(response), 'ping');
@@ -206,7 +206,7 @@ for (const name of ['udp', 'tcp'] as const) {
   describe(`a request over ${name}`, () => {
     it('times out by the injected clock', async () => {
       const clock = new VirtualClock();
-      const instance = await startInstance(network(name, { clock }));
+      const instance = await startTransport(network(name, { clock }));
       const silent = createServer((socket) => socket.on('error', () => {}).resume());
       silent.listen(0, '127.0.0.1');
       await once(silent, 'listening');
@@ -222,7 +222,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('is reported as not sent while too many requests are pending', async () => {
-      const instance = await startInstance(network(name, { clock: new VirtualClock() }));
+      const instance = await startTransport(network(name, { clock: new VirtualClock() }));
       const silent = createServer((socket) => socket.on('error', () => {}).resume());
       silent.listen(0, '127.0.0.1');
       await once(silent, 'listening');
@@ -239,7 +239,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('fails if the response is not from a peer', async () => {
-      const instance = await startInstance(network(name));
+      const instance = await startTransport(network(name));
       for (const reply of [
         'HTTP/1.1 400 Bad Request\r\n\r\n',
         '\x04\xff\xff\xff',

@@ -8,7 +8,7 @@ import { SluiceError } from '../../../../src/base/errors.ts';
 import type { PeerRejection } from '../../../../src/base/vocabulary/telemetry.ts';
 import {
   deliver,
-  startInstance,
+  startTransport,
   transportConformance,
 } from '../../../support/conformance/transport.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
@@ -21,7 +21,7 @@ if (HAS_IPV6) transportConformance('udp over IPv6', async () => network('udp', {
 describe('udp', () => {
   it('sends packets that fit an MTU of 1,280, and rejects larger ones', async () => {
     const rejections: PeerRejection[] = [];
-    const instance = await startInstance(network('udp', {}, rejections));
+    const instance = await startTransport(network('udp', {}, rejections));
     assert.equal(instance.transport.maxMessage, 1_232);
     const socket = createSocket('udp4');
     const [port, ip] = [Number(/\d+$/.exec(instance.address)?.[0]), '127.0.0.1'];
@@ -38,7 +38,7 @@ describe('udp', () => {
   it('resolves host names, and reaches IPv4 addresses from a dual-stack socket', {
     skip: !HAS_IPV6 && 'needs IPv6',
   }, async () => {
-    const plain = await startInstance(network('udp'));
+    const plain = await startTransport(network('udp'));
     const both = makeTransport('udp', { listen: { host: '::', port: 0 }, clock: systemClock });
     const port = await both.start();
     both.receive(plain.inbox);
@@ -76,7 +76,7 @@ describe('a transport that cannot listen', () => {
       makeTransport(name, { listen: { host, port }, clock: systemClock }).start();
 
     it(`${name}: reports the reason in one line`, async () => {
-      const instance = await startInstance(network(name));
+      const instance = await startTransport(network(name));
       const port = Number(/\d+$/.exec(instance.address)?.[0]);
       await assert.rejects(
         start('127.0.0.1', port),

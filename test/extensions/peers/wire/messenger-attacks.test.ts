@@ -15,14 +15,14 @@ import {
   REQUEST,
 } from '../../../../src/extensions/peers/transport/frame.ts';
 import { Envelope } from '../../../../src/extensions/peers/wire/envelope.ts';
-import type { Instance } from '../../../support/peers/messengers.ts';
-import { SECRET, startInstance, stopInstances } from '../../../support/peers/messengers.ts';
+import type { TestMessenger } from '../../../support/peers/messengers.ts';
+import { SECRET, startMessenger, stopInstances } from '../../../support/peers/messengers.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 afterEach(stopInstances);
 
 /** Sends packets to an instance from any port. */
-async function inject(to: Instance, ...packets: Uint8Array[]): Promise<void> {
+async function inject(to: TestMessenger, ...packets: Uint8Array[]): Promise<void> {
   const socket = createSocket('udp4');
   const port = Number(/\d+$/.exec(to.self.address)?.[0]);
   for (const each of packets)
@@ -33,9 +33,9 @@ async function inject(to: Instance, ...packets: Uint8Array[]): Promise<void> {
 describe('a message', () => {
   it('is signed once for all recipients, and again if a recipient gets it twice', async () => {
     const [a, b, c] = [
-      await startInstance('udp'),
-      await startInstance('udp'),
-      await startInstance('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
     ];
     const from = a.channel('mesh');
     const to = [b.channel('mesh'), c.channel('mesh')];
@@ -53,7 +53,7 @@ describe('a message', () => {
 
   it('is signed again after a second, because it contains its time', async () => {
     const clock = new VirtualClock(systemClock.now());
-    const a = await startInstance('udp', { clock });
+    const a = await startMessenger('udp', { clock });
     const from = a.channel('mesh');
     const payload = Buffer.from('again and again');
     from.send('127.0.0.1:9', payload);
@@ -67,9 +67,9 @@ describe('a message', () => {
 
   it('is rejected if an attacker replays, truncates, modifies or redirects it', async () => {
     const [a, b, c] = [
-      await startInstance('udp'),
-      await startInstance('udp'),
-      await startInstance('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
     ];
     const [from, to, other] = [a.channel('leader'), b.channel('leader'), c.channel('leader')];
     from.send(b.self.address, Buffer.from('a total for b'));
@@ -101,9 +101,9 @@ describe('a message', () => {
 
   it('to all peers is accepted once by each, and never by its sender', async () => {
     const [a, b, c] = [
-      await startInstance('udp'),
-      await startInstance('udp'),
-      await startInstance('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
+      await startMessenger('udp'),
     ];
     const [from, to, other] = [a.channel('mesh'), b.channel('mesh'), c.channel('mesh')];
     from.send(b.self.address, Buffer.from('true for all'));
@@ -120,8 +120,8 @@ describe('a message', () => {
   });
 
   it('from another instance with the same address is rejected and logged', async () => {
-    const a = await startInstance('udp');
-    const twin = await startInstance('udp', {
+    const a = await startMessenger('udp');
+    const twin = await startMessenger('udp', {
       address: a.self.address,
       incarnation: a.self.incarnation + 5,
     });
@@ -132,7 +132,7 @@ describe('a message', () => {
   });
 
   it('to an alias of the sender itself gets a response', async () => {
-    const a = await startInstance('udp');
+    const a = await startMessenger('udp');
     const channel = a.channel('membership');
     const alias = a.self.address.replace('127.0.0.1', 'localhost');
     assert.match(
@@ -143,7 +143,7 @@ describe('a message', () => {
   });
 
   it('still arrives after 20,000 random packets, which have no effect', async () => {
-    const [a, b] = [await startInstance('udp'), await startInstance('udp')];
+    const [a, b] = [await startMessenger('udp'), await startMessenger('udp')];
     const to = b.channel('mesh');
     const from = a.channel('mesh');
     from.send(b.self.address, Buffer.from('before'));
@@ -165,7 +165,7 @@ describe('a message', () => {
   });
 
   it('still arrives after 500 mutated TCP streams, which have no effect', async () => {
-    const [a, b] = [await startInstance('tcp'), await startInstance('tcp')];
+    const [a, b] = [await startMessenger('tcp'), await startMessenger('tcp')];
     const to = b.channel('mesh');
     const from = a.channel('mesh');
     from.send(b.self.address, Buffer.from('before'));
@@ -217,7 +217,7 @@ describe('a message', () => {
 
 describe('a request', () => {
   /** Sends the requests of `sender` to `target`, whichever member they name. */
-  function divert(sender: Instance, target: Instance): void {
+  function divert(sender: TestMessenger, target: TestMessenger): void {
     const request = sender.transport.request.bind(sender.transport);
     sender.transport.request = (_to, bytes) => request(target.self.address, bytes);
   }
@@ -225,9 +225,9 @@ describe('a request', () => {
   for (const subject of ['mesh', 'gossip', 'leader', 'random-leaders', 'records'] as const) {
     it(`of ${subject} is valid only for the member that it names`, async () => {
       const [sender, named, other] = [
-        await startInstance('tcp'),
-        await startInstance('tcp'),
-        await startInstance('tcp'),
+        await startMessenger('tcp'),
+        await startMessenger('tcp'),
+        await startMessenger('tcp'),
       ];
       other.channel(subject);
       divert(sender, other);
@@ -240,7 +240,7 @@ describe('a request', () => {
 
   it('of records is rejected if it names no member', async () => {
     const RECORDS = 9;
-    const [sender, receiver] = [await startInstance('tcp'), await startInstance('tcp')];
+    const [sender, receiver] = [await startMessenger('tcp'), await startMessenger('tcp')];
     receiver.channel('records');
     const envelope = new Envelope(
       { address: '127.0.0.1:1', incarnation: 1 },
@@ -253,7 +253,7 @@ describe('a request', () => {
   });
 
   it('to join is valid at another address than the advertised one', async () => {
-    const [sender, member] = [await startInstance('tcp'), await startInstance('tcp')];
+    const [sender, member] = [await startMessenger('tcp'), await startMessenger('tcp')];
     member.channel('membership');
     divert(sender, member);
     await sender.channel('membership').request('alias.internal:7946', Buffer.from('?'));

@@ -4,21 +4,21 @@ import { systemClock } from '../../../../src/base/clock.ts';
 import { WireError } from '../../../../src/base/errors.ts';
 import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
 import { isPeerError } from '../../../support/conformance/transport.ts';
-import type { Instance } from '../../../support/peers/messengers.ts';
+import type { TestMessenger } from '../../../support/peers/messengers.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const OTHER_FORMAT = 'peers: a peer uses a different message format, so messages are rejected';
 const OTHER_SECRET =
   'peers: a peer has a different secret, so limits and records are not shared with it';
 
-import { startInstance, stopInstances } from '../../../support/peers/messengers.ts';
+import { startMessenger, stopInstances } from '../../../support/peers/messengers.ts';
 
 afterEach(stopInstances);
 
 for (const name of ['udp', 'tcp'] as const) {
   describe(`the messenger over ${name}`, () => {
     it('delivers messages to their channel with the sender, and counts traffic', async () => {
-      const [a, b] = [await startInstance(name), await startInstance(name)];
+      const [a, b] = [await startMessenger(name), await startMessenger(name)];
       const subjects = ['membership', 'mesh', 'gossip', 'leader', 'random-leaders'] as const;
       const [ofA, ofB] = [subjects.map(a.channel), subjects.map(b.channel)];
       for (const [i, channel] of ofA.entries())
@@ -32,7 +32,7 @@ for (const name of ['udp', 'tcp'] as const) {
       }
       assert.deepEqual(new Set(b.senders.map(({ address }) => address)), new Set([a.self.address]));
       assert.deepEqual(a.senders.at(-1), b.self);
-      const sums = (instance: Instance, way: string): Record<string, number[]> => {
+      const sums = (instance: TestMessenger, way: string): Record<string, number[]> => {
         const bytes: Record<string, number[]> = {};
         for (const [traffic, direction, size] of instance.counted)
           if (direction === way) bytes[traffic] = [...(bytes[traffic] ?? []), size];
@@ -45,7 +45,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('sends messages up to the maximum size, and rejects larger ones', async () => {
-      const [a, b] = [await startInstance(name), await startInstance(name)];
+      const [a, b] = [await startMessenger(name), await startMessenger(name)];
       const [from, to] = [a.channel('mesh'), b.channel('mesh')];
       from.send(b.self.address, Buffer.alloc(from.maxPayload, 'x'));
       await eventually('the message arrives', () => to.seen.length === 1);
@@ -60,8 +60,8 @@ for (const name of ['udp', 'tcp'] as const) {
 
     it('rejects messages with another secret, and counts them', async () => {
       const [a, stranger] = [
-        await startInstance(name),
-        await startInstance(name, { secret: 'another secret' }),
+        await startMessenger(name),
+        await startMessenger(name, { secret: 'another secret' }),
       ];
       const [of, their] = [a.channel('mesh'), stranger.channel('mesh')];
       their.send(a.self.address, Buffer.from('believe me'));
@@ -76,7 +76,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('continues after any exception of a receiver', async () => {
-      const [a, b] = [await startInstance(name), await startInstance(name)];
+      const [a, b] = [await startMessenger(name), await startMessenger(name)];
       const from = a.channel('gossip');
       const to = b.channel('gossip');
       const texts: string[] = [];
@@ -99,7 +99,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('names another secret on both sides, once', async () => {
-      const [a, b] = [await startInstance(name), await startInstance(name, { secret: 'other' })];
+      const [a, b] = [await startMessenger(name), await startMessenger(name, { secret: 'other' })];
       const from = a.channel('mesh');
       for (let i = 0; i < 2; i++)
         await assert.rejects(from.request(b.self.address, Buffer.from('?')), /peers\.secret/);
@@ -107,7 +107,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('names another message format on both sides, and does not blame the secret', async () => {
-      const [a, b] = [await startInstance(name), await startInstance(name, { format: 2 })];
+      const [a, b] = [await startMessenger(name), await startMessenger(name, { format: 2 })];
       const response = b.channel('mesh').request(a.self.address, Buffer.from('?'));
       await assert.rejects(response, /the peer uses a different message format$/);
       assert.deepEqual([a.warnings, b.warnings], [[OTHER_FORMAT], [OTHER_FORMAT]]);
@@ -115,7 +115,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('rejects messages of an unknown channel', async () => {
-      const [a, b] = [await startInstance(name), await startInstance(name)];
+      const [a, b] = [await startMessenger(name), await startMessenger(name)];
       const from = a.channel('leader');
       from.send(b.self.address, Buffer.from('x'));
       await eventually('the rejection is counted', () => b.rejected.length > 0);
@@ -124,7 +124,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('detects that a peer has stopped', async () => {
-      const [a, b] = [await startInstance(name), await startInstance(name)];
+      const [a, b] = [await startMessenger(name), await startMessenger(name)];
       await b.transport.stop();
       await assert.rejects(
         a.channel('membership').request(b.self.address, Buffer.from('?')),
@@ -134,7 +134,7 @@ for (const name of ['udp', 'tcp'] as const) {
 
     it('rejects a peer whose clock is over 10 s off, and logs it once a minute', async () => {
       const clock = new VirtualClock(systemClock.now() + 11_000);
-      const [a, late] = [await startInstance(name), await startInstance(name, { clock })];
+      const [a, late] = [await startMessenger(name), await startMessenger(name, { clock })];
       const of = a.channel('mesh');
       const their = late.channel('mesh');
       for (let i = 0; i < 3; i++) their.send(a.self.address, Buffer.from(`${i}`));
@@ -151,8 +151,8 @@ for (const name of ['udp', 'tcp'] as const) {
 
     it('names a lack of CPU as a cause if a message has waited for over 10 s', async () => {
       const clock = new VirtualClock();
-      const starved = await startInstance(name, { clock });
-      const peer = await startInstance(name, { clock });
+      const starved = await startMessenger(name, { clock });
+      const peer = await startMessenger(name, { clock });
       starved.channel('mesh');
       const channel = peer.channel('mesh');
       await channel.request(starved.self.address, Buffer.from('?'));
@@ -166,8 +166,8 @@ for (const name of ['udp', 'tcp'] as const) {
     it('measures how far the clock of a peer is ahead', async () => {
       const [clock, theirs] = [new VirtualClock(1e12), new VirtualClock(1e12 + 1_500)];
       const [a, b] = [
-        await startInstance(name, { clock }),
-        await startInstance(name, { clock: theirs }),
+        await startMessenger(name, { clock }),
+        await startMessenger(name, { clock: theirs }),
       ];
       const channel = a.channel('mesh');
       b.channel('mesh');

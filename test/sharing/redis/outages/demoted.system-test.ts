@@ -12,10 +12,10 @@ import {
   compareCounts,
   counter,
   forever,
-  gatewayOn,
   reserveIn,
   sentinelAddress,
-  startLoad,
+  startCheckLoad,
+  startRedisStrategy,
   stored,
   summary,
   untilDecided,
@@ -34,7 +34,7 @@ describe('a cluster or sentinel setup that cannot count', { concurrency: 2 }, ()
     await using cluster = await startRedisCluster(PATIENT);
     await cluster.onPrimaries('ACL', 'SETUSER', 'team', 'on', '>pw', '~team:*', '+@all');
     const access = { ...NO_CREDENTIALS, username: 'team', password: 'wrong' };
-    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: 1_000, access });
+    await using gateway = await startRedisStrategy(cluster.addresses, { timeoutMs: 1_000, access });
     await assert.rejects(
       async () => reserveIn(gateway, checkOf('x', POLICY)),
       /^SluiceError: redis: /,
@@ -52,7 +52,7 @@ describe('a cluster or sentinel setup that cannot count', { concurrency: 2 }, ()
     const user = ['ACL', 'SETUSER', 'team', 'on', '>pw', '~team:*', '+@all'];
     await cluster.onPrimaries(...user, '-evalsha', '-eval');
     const access = { ...NO_CREDENTIALS, username: 'team', password: 'pw' };
-    await using gateway = await gatewayOn(cluster.addresses, { timeoutMs: 1_000, access });
+    await using gateway = await startRedisStrategy(cluster.addresses, { timeoutMs: 1_000, access });
     assert.equal(
       gateway.logs.filter((line) => /missing permission for eval /.test(line)).length,
       3,
@@ -64,9 +64,11 @@ describe('a cluster or sentinel setup that cannot count', { concurrency: 2 }, ()
 
   it('demoted primary (READONLY): finds the new primary, and allows no unit twice', async (t) => {
     await using sentinel = await startRedisSentinel();
-    await using gateway = await gatewayOn(sentinelAddress(sentinel), { timeoutMs: TIMEOUT_MS });
+    await using gateway = await startRedisStrategy(sentinelAddress(sentinel), {
+      timeoutMs: TIMEOUT_MS,
+    });
     const old = await sentinel.primary();
-    const load = startLoad({ gateways: [gateway], policy: POLICY, counter, perSecond: 400 });
+    const load = startCheckLoad({ gateways: [gateway], policy: POLICY, counter, perSecond: 400 });
     await sleep(300);
     const orderedAt = performance.now();
     await eventually('another is primary', async () => {

@@ -10,17 +10,17 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { seededRandom } from '../../../../src/base/random.ts';
-import type { Load, TestGateway } from '../../../support/instances/redis-strategies.ts';
+import type { CheckLoad, TestGateway } from '../../../support/instances/redis-strategies.ts';
 import {
   assertDocumentedOutcomes,
   checkOf,
   compareCounts,
-  fleetOn,
   forever,
   redisKey,
   reserveIn,
   sentinelAddress,
-  startLoad,
+  startCheckLoad,
+  startStrategyFleet,
   stored,
   sum,
   summary,
@@ -75,7 +75,7 @@ async function untilExact(gateways: readonly TestGateway[], attempt: () => strin
 
 interface Outcome {
   readonly killedAt: number;
-  readonly load: Load;
+  readonly load: CheckLoad;
   readonly held: ReadonlyMap<string, number>;
 }
 
@@ -86,7 +86,7 @@ async function runLoadDuringFailure(
   allowFailover: () => Promise<unknown>,
 ): Promise<Outcome> {
   const policy = forever(LIMIT);
-  const load = startLoad({ gateways, policy, counter: zipf('during', 2), perSecond: 600 });
+  const load = startCheckLoad({ gateways, policy, counter: zipf('during', 2), perSecond: 600 });
   await eventually('500 checks have ended', () => load.seen.length > 500);
   const killedAt = performance.now();
   await fail();
@@ -178,7 +178,7 @@ describe('a primary under the load of four instances', { concurrency: true }, ()
       await using cluster = await startRedisCluster({ nodeTimeoutMs: PATIENCE_MS });
       const clock = new StoppableClock();
       await using fleet = await clock.whileStopped(() =>
-        fleetOn(GATEWAYS, cluster.addresses, { clock, timeoutMs: TIMEOUT_MS }),
+        startStrategyFleet(GATEWAYS, cluster.addresses, { clock, timeoutMs: TIMEOUT_MS }),
       );
       const { gateways } = fleet;
       await assertExact(gateways, clock);
@@ -202,7 +202,7 @@ describe('a primary under the load of four instances', { concurrency: true }, ()
       await using sentinel = await startRedisSentinel({ downAfterMs: PATIENCE_MS });
       const clock = new StoppableClock();
       await using fleet = await clock.whileStopped(() =>
-        fleetOn(GATEWAYS, sentinelAddress(sentinel), { clock, timeoutMs: TIMEOUT_MS }),
+        startStrategyFleet(GATEWAYS, sentinelAddress(sentinel), { clock, timeoutMs: TIMEOUT_MS }),
       );
       const { gateways } = fleet;
       await assertExact(gateways, clock);

@@ -8,7 +8,7 @@ import { formatRequest, HttpConnection, request } from '../../../support/clients
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { logLines, startInProcess } from '../../../support/instances/app.ts';
 import { metric } from '../../../support/instances/metrics.ts';
-import { count, startFleet } from '../../../support/instances/redis-fleet.ts';
+import { count, startRedisFleet } from '../../../support/instances/redis-fleet.ts';
 import { freePort } from '../../../support/machine/free-port.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { addSlots, startRedis } from '../../../support/servers/redis.ts';
@@ -305,7 +305,7 @@ describe('Redis is 20 ms away', () => {
     await using upstream = await startUpstream();
     const limit = { algorithm: 'fixed-window', rate: `60/${ENDLESS}` };
     const redisUrl = `redis://127.0.0.1:${far.port}`;
-    await using fleet = await startFleet({
+    await using fleet = await startRedisFleet({
       redisUrl,
       upstream: upstream.url,
       limit,

@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { count, startFleet } from '../../../support/instances/redis-fleet.ts';
+import { count, startRedisFleet } from '../../../support/instances/redis-fleet.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { ENDLESS, MID_MONTH } from '../../../support/time/endless-window.ts';
@@ -32,7 +32,7 @@ describe('Redis frozen under load', { concurrency: true }, () => {
         res.end('ok');
       });
       const clock = new StoppableClock();
-      await using fleet = await startFleet({
+      await using fleet = await startRedisFleet({
         redisUrl: redis.url,
         upstream: upstream.url,
         limit: { rate: '1000000/1m', onFailure },
@@ -75,7 +75,7 @@ describe('Redis frozen under load', { concurrency: true }, () => {
       res.end('ok');
     });
     const clock = new VirtualClockForSockets(Date.now());
-    const fleet = await startFleet({
+    const fleet = await startRedisFleet({
       redisUrl: redis.url,
       upstream: upstream.url,
       limit: { rate: '1000/1mo', calendar: MID_MONTH },
@@ -96,7 +96,7 @@ describe('Redis frozen under load', { concurrency: true }, () => {
     await using upstream = await startUpstream((_req, res) => {
       res.end('ok');
     });
-    await using fleet = await startFleet({
+    await using fleet = await startRedisFleet({
       redisUrl: redis.url,
       upstream: upstream.url,
       limit: { rate: `10/${ENDLESS}`, onFailure: 'allow', algorithm: 'fixed-window' },

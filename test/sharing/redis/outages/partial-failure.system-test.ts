@@ -9,10 +9,10 @@ import type { TestFleet } from '../../../support/instances/redis-strategies.ts';
 import {
   COUNTERS,
   checkOf,
-  fleetOn,
   forever,
   redisKey,
   reserveIn,
+  startStrategyFleet,
   stored,
   untilDecided,
 } from '../../../support/instances/redis-strategies.ts';
@@ -32,7 +32,7 @@ interface Fixture {
 }
 
 async function createFixture(cluster: RedisCluster): Promise<Fixture> {
-  const fleet = await fleetOn(2, cluster.addresses, { timeoutMs: TIMEOUT_MS });
+  const fleet = await startStrategyFleet(2, cluster.addresses, { timeoutMs: TIMEOUT_MS });
   await untilDecided(fleet.gateways);
   const [doomed] = cluster.nodes;
   const connection = fleet.gateways[0]?.connection;

@@ -7,8 +7,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashSlot } from '../../../../src/redis/connections/hash-slot.ts';
 import type {
+  CheckLoad,
   CheckResult,
-  Load,
   TestGateway,
 } from '../../../support/instances/redis-strategies.ts';
 import {
@@ -17,12 +17,12 @@ import {
   checkOf,
   compareCounts,
   counter,
-  fleetOn,
   forever,
-  gatewayOn,
   redisKey,
   sendCheck,
-  startLoad,
+  startCheckLoad,
+  startRedisStrategy,
+  startStrategyFleet,
   stored,
   summary,
   tally,
@@ -52,7 +52,7 @@ async function homes(cluster: RedisCluster): Promise<Map<string, Redis>> {
 }
 
 /** Waits until `count` more checks of the load have ended. */
-async function moreChecks({ seen }: Load, count: number): Promise<void> {
+async function moreChecks({ seen }: CheckLoad, count: number): Promise<void> {
   const total = seen.length + count;
   await eventually(`${count} more checks have ended`, () => seen.length >= total);
 }
@@ -88,7 +88,7 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
     await using cluster = await startRedisCluster(PATIENT);
     const clock = new VirtualClockForSockets(Date.now());
     const timeoutMs = 1_000;
-    await using fleet = await fleetOn(2, cluster.addresses, { clock, timeoutMs });
+    await using fleet = await startStrategyFleet(2, cluster.addresses, { clock, timeoutMs });
     const { gateways } = fleet;
     await untilDecided(gateways);
     const [gateway] = gateways;
@@ -136,7 +136,7 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
 
   it('slots move to an empty node under load: charges count once, no breaker opens', async (t) => {
     await using cluster = await startRedisCluster({ ...PATIENT, empty: 1 });
-    await using fleet = await fleetOn(3, cluster.addresses, NO_TIMEOUTS);
+    await using fleet = await startStrategyFleet(3, cluster.addresses, NO_TIMEOUTS);
     const { gateways } = fleet;
     await untilDecided(gateways);
     const [gateway] = gateways;
@@ -149,7 +149,7 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
       if (hashSlot(redisKey(`mate${i}`)) === slot) mates.push(`mate${i}`);
     const names = [...mates, ...COUNTERS];
     const logsBefore = gateways.map(({ logs }) => logs.length);
-    const load = startLoad({
+    const load = startCheckLoad({
       gateways,
       policy: POLICY,
       counter: (n) => names[(n * 7) % names.length] ?? '',
@@ -179,13 +179,13 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
   it('a lost shard under full coverage (CLUSTERDOWN): onFailure applies meanwhile', async (t) => {
     const args = ['--cluster-require-full-coverage', 'yes'];
     await using cluster = await startRedisCluster({ replicas: 0, nodeTimeoutMs: 1_500, args });
-    await using fleet = await fleetOn(2, cluster.addresses, NO_TIMEOUTS);
+    await using fleet = await startStrategyFleet(2, cluster.addresses, NO_TIMEOUTS);
     const { gateways } = fleet;
     await untilDecided(gateways);
     const [gateway] = gateways;
     const [lost] = cluster.nodes;
     assert.ok(gateway && lost);
-    const load = startLoad({ gateways, policy: POLICY, counter, perSecond: 400 });
+    const load = startCheckLoad({ gateways, policy: POLICY, counter, perSecond: 400 });
     const from = performance.now();
     await lost.kill9();
     await eventually('the others reject commands, too', () =>
@@ -203,12 +203,12 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
 
   it('scripts flushed on all nodes repeatedly: each check is decided, counted once', async (t) => {
     await using cluster = await startRedisCluster(PATIENT);
-    await using fleet = await fleetOn(3, cluster.addresses, NO_TIMEOUTS);
+    await using fleet = await startStrategyFleet(3, cluster.addresses, NO_TIMEOUTS);
     const { gateways } = fleet;
     await untilDecided(gateways);
     const [gateway] = gateways;
     assert.ok(gateway);
-    const load = startLoad({ gateways, policy: POLICY, counter, perSecond: 600 });
+    const load = startCheckLoad({ gateways, policy: POLICY, counter, perSecond: 600 });
     for (let i = 0; i < 5; i++) {
       await cluster.onPrimaries('SCRIPT', 'FLUSH');
       await moreChecks(load, 120);
@@ -231,7 +231,7 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
 
   it('a full shard (noeviction): onFailure applies to its keys; others stay exact', async (t) => {
     await using cluster = await startRedisCluster(PATIENT);
-    await using fleet = await fleetOn(2, cluster.addresses, NO_TIMEOUTS);
+    await using fleet = await startStrategyFleet(2, cluster.addresses, NO_TIMEOUTS);
     const { gateways } = fleet;
     await untilDecided(gateways);
     const [gateway] = gateways;
@@ -239,7 +239,7 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
     assert.ok(gateway && full);
     const home = await homes(cluster);
     await full.cli('CONFIG', 'SET', 'maxmemory', '1');
-    const load = startLoad({ gateways, policy: POLICY, counter, perSecond: 400 });
+    const load = startCheckLoad({ gateways, policy: POLICY, counter, perSecond: 400 });
     await eventually('the failure is detected', () =>
       gateway.logs.some((line) => line.includes('OOM')),
     );
@@ -266,16 +266,16 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
   it('a shard that loads its data (LOADING): onFailure applies until it is ready', async (t) => {
     const args = ['--save', '3600 1', '--key-load-delay', '1000'];
     await using cluster = await startRedisCluster({ ...PATIENT, args });
-    await using gateway = await gatewayOn(cluster.addresses, NO_TIMEOUTS);
+    await using gateway = await startRedisStrategy(cluster.addresses, NO_TIMEOUTS);
     await untilDecided([gateway]);
     const [loads] = cluster.nodes;
     assert.ok(loads);
-    const before = startLoad({ gateways: [gateway], policy: POLICY, counter, perSecond: 400 });
+    const before = startCheckLoad({ gateways: [gateway], policy: POLICY, counter, perSecond: 400 });
     await moreChecks(before, 200);
     await before.stop();
     await loads.cli('SAVE');
     await loads.kill9();
-    const load = startLoad({ gateways: [gateway], policy: POLICY, counter, perSecond: 400 });
+    const load = startCheckLoad({ gateways: [gateway], policy: POLICY, counter, perSecond: 400 });
     await moreChecks(load, 80);
     await loads.restart();
     const healedAt = performance.now();
@@ -301,7 +301,7 @@ describe('shards of a cluster', { concurrency: 4 }, () => {
         await eventually('the new addresses have spread', () => heard(node), { every: 50 });
       }
       const far = proxies.map(({ port }) => ({ host: '127.0.0.1', port }));
-      await using fleet = await fleetOn(3, far, NO_TIMEOUTS);
+      await using fleet = await startStrategyFleet(3, far, NO_TIMEOUTS);
       await untilDecided(fleet.gateways);
       const names = COUNTERS.slice(0, 10);
       const policy = forever(20);

@@ -7,8 +7,8 @@ import {
   COUNTERS,
   checkOf,
   forever,
-  gatewayOn,
   reserveIn,
+  startRedisStrategy,
 } from '../../../support/instances/redis-strategies.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
@@ -20,7 +20,7 @@ const OPTIONS = { timeoutMs: 2_000 };
 const QUOTA = checkOf('quota', forever(LIMIT));
 
 function instanceOn({ port }: Redis): Promise<TestGateway> {
-  return gatewayOn({ host: '127.0.0.1', port, database: 0 }, OPTIONS);
+  return startRedisStrategy({ host: '127.0.0.1', port, database: 0 }, OPTIONS);
 }
 
 async function spend(instance: TestGateway, cost: number, check = QUOTA): Promise<void> {
@@ -134,7 +134,7 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
 
   it('is restored as a node of a cluster', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
-    await using a = await gatewayOn(cluster.addresses, OPTIONS);
+    await using a = await startRedisStrategy(cluster.addresses, OPTIONS);
     const checks = COUNTERS.map((counter) => checkOf(counter, QUOTA.policy));
     for (const check of checks) await spend(a, 2, check);
     for (const node of cluster.nodes) await node.cli('SAVE');
