@@ -7,7 +7,7 @@ import { SluiceError, StoreError } from '../../src/base/errors.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { createAdmin } from '../../src/runtime/admin.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
-import { LIMIT, problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
+import { LIMIT_SUMMARY, problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 
@@ -40,7 +40,7 @@ describe('metrics', () => {
 
 describe('limits', () => {
   it('are listed', async () => {
-    const { max: _, ...shown } = LIMIT;
+    const { max: _, ...shown } = LIMIT_SUMMARY;
     const concurrent = {
       ...shown,
       name: 'parallel',
@@ -48,7 +48,7 @@ describe('limits', () => {
       rates: [],
       max: 5,
     };
-    await using running = await startAdminOnly({ limits: () => [LIMIT, concurrent] });
+    await using running = await startAdminOnly({ limits: () => [LIMIT_SUMMARY, concurrent] });
     assert.deepEqual((await running.call({ path: '/v1/limits' })).json(), {
       limits: [shown, concurrent],
     });

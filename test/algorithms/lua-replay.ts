@@ -12,7 +12,7 @@ import { algorithmOf } from '../../src/algorithms/registry.ts';
 import type { LuaScript } from '../../src/redis/lua-script.ts';
 import { LUA_DIRECTORY, loadScript } from '../../src/redis/lua-script.ts';
 import type { Step } from '../support/algorithms/history.ts';
-import { slidingStateOf, stateOf, textOf } from '../support/algorithms/history.ts';
+import { slidingStateOf, stateOf, textOfState } from '../support/algorithms/history.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import type { PermitStep } from './permits.ts';
@@ -156,7 +156,7 @@ function textOfBinary(value: Buffer, policy: WindowedPolicy): string {
     sum += units;
   }
   assert.equal(value.readUInt32BE(1), sum, 'older is the sum of the entries');
-  return textOf(policy, {
+  return textOfState(policy, {
     last,
     current: value.readUInt32BE(11),
     older: sum,

@@ -8,7 +8,15 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { checkFile } from '../../src/cli/check.ts';
 import type { Manifest, Rendered } from '../support/helm/chart.ts';
-import { at, CHART, ciFiles, configOf, container, helm, render } from '../support/helm/chart.ts';
+import {
+  at,
+  CHART,
+  ciFiles,
+  container,
+  helm,
+  render,
+  renderedConfig,
+} from '../support/helm/chart.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates, withFiles } from '../support/inputs/certificates.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -135,7 +143,7 @@ describe('values for each sharing strategy', { concurrency: 2 }, () => {
     it(`${name}: sluice check accepts the configuration`, () => {
       const each = rendered.get(name) ?? assert.fail();
       const file = join(dir, `${name}.yaml`);
-      writeFileSync(file, withFiles(configOf(each), certificates));
+      writeFileSync(file, withFiles(renderedConfig(each), certificates));
       const beforeUpgrade = at(each.one('Pod', '-check'), 'spec', 'containers', 0);
       for (const pod of [container(each), beforeUpgrade]) {
         const env = environment(each, name === 'gossip' ? 'fd00::1' : '10.1.2.3', pod);
@@ -149,7 +157,7 @@ describe('values for each sharing strategy', { concurrency: 2 }, () => {
     for (const name of files.keys()) {
       const each = rendered.get(name) ?? assert.fail();
       const used = new Set(
-        [...configOf(each).matchAll(/\$\{(\w+)\}/g)].map(([, variable = '']) => variable),
+        [...renderedConfig(each).matchAll(/\$\{(\w+)\}/g)].map(([, variable = '']) => variable),
       );
       const set = Object.keys(environment(each, '10.1.2.3')).filter((variable) =>
         variable.startsWith('SLUICE_'),

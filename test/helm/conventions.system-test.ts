@@ -4,7 +4,7 @@ import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse, stringify } from 'yaml';
-import { at, CHART, configOf, helm, render } from '../support/helm/chart.ts';
+import { at, CHART, helm, render, renderedConfig } from '../support/helm/chart.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 describe('the chart', { concurrency: 2 }, () => {
@@ -91,7 +91,7 @@ describe('the chart', { concurrency: 2 }, () => {
       const rendered = await render({ values: { replicaCount, redis: { enabled: true } } });
       const replicas = at(rendered.one('Deployment', '-sluice'), 'spec', 'replicas');
       assert.equal(replicas, replicaCount ?? undefined);
-      assert.equal(at(parse(configOf(rendered)), 'redis', 'instances'), undefined);
+      assert.equal(at(parse(renderedConfig(rendered)), 'redis', 'instances'), undefined);
     });
   }
 
@@ -119,7 +119,7 @@ describe('the chart', { concurrency: 2 }, () => {
   it('sets the IP family policy of the service for clients', async () => {
     const service = { ipFamilyPolicy: 'PreferDualStack' };
     const rendered = await render({ values: { service } });
-    assert.equal(at(parse(configOf(rendered)), 'listen'), '[::]:8080');
+    assert.equal(at(parse(renderedConfig(rendered)), 'listen'), '[::]:8080');
     assert.equal(
       at(rendered.one('Service', '-sluice'), 'spec', 'ipFamilyPolicy'),
       'PreferDualStack',

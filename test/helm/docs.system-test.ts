@@ -10,7 +10,7 @@ import { loadConfig } from '../../src/config/load-config.ts';
 import { mergeValues, VALUES } from '../support/docs/main-path.ts';
 import { allPages } from '../support/docs/markdown.ts';
 import { completed } from '../support/docs/partial-config.ts';
-import { ciFiles, configOf, helm, render } from '../support/helm/chart.ts';
+import { ciFiles, helm, render, renderedConfig } from '../support/helm/chart.ts';
 import type { Certificates } from '../support/inputs/certificates.ts';
 import { createCertificates, withFiles } from '../support/inputs/certificates.ts';
 
@@ -40,7 +40,7 @@ describe('values in the documentation', { concurrency: 2 }, () => {
     it(`${page}:${line} render a valid configuration`, async () => {
       const base = info === 'yaml values partial' ? VALUES.installed : {};
       const rendered = await render({ values: mergeValues(base, parse(text)) });
-      const result = loadConfig(withFiles(configOf(rendered), files), `${page}:${line}`, ENV);
+      const result = loadConfig(withFiles(renderedConfig(rendered), files), `${page}:${line}`, ENV);
       assert.deepEqual('errors' in result ? result.errors.map(formatConfigError) : [], []);
     });
   }
@@ -59,7 +59,7 @@ describe('routes and limits in the documentation', { concurrency: 2 }, () => {
       const { upstreams, routes, limits } = parse(complete);
       const rendered = await render({ values: { config: { upstreams, routes, limits } } });
 
-      const inPods = parse(configOf(rendered));
+      const inPods = parse(renderedConfig(rendered));
       assert.deepEqual(inPods.routes, routes);
       assert.deepEqual(inPods.limits, limits);
     });

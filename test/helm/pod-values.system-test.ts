@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { Rendered } from '../support/helm/chart.ts';
-import { at, config, configOf, container, list, render } from '../support/helm/chart.ts';
+import { at, config, container, list, render, renderedConfig } from '../support/helm/chart.ts';
 
 const namesOf = (items: unknown): unknown[] => list(items).map((item) => at(item, 'name'));
 const hookPods = (rendered: Rendered) => ['-check', '-test'].map((end) => rendered.one('Pod', end));
@@ -96,7 +96,7 @@ describe('values of the pods', { concurrency: 2 }, () => {
     const token = 'the-token-of-those-on-call';
     const adminTokens = { 'on-call': { token, may: ['block'] } };
     const rendered = await render({ values: { secrets: { adminTokens } } });
-    assert.deepEqual(at(parse(configOf(rendered)), 'admin', 'tokens'), {
+    assert.deepEqual(at(parse(renderedConfig(rendered)), 'admin', 'tokens'), {
       'on-call': { token: `\${SLUICE_ADMIN_TOKEN_ON_CALL}`, may: ['block'] },
     });
     assert.equal(at(rendered.one('Secret'), 'data', 'admin-token-on-call'), btoa(token));
@@ -106,7 +106,7 @@ describe('values of the pods', { concurrency: 2 }, () => {
   it('limit the age of connections, unless the configuration says otherwise', async () => {
     const age = async (more: object): Promise<unknown> => {
       const rendered = await render({ values: { config: config(more) } });
-      return at(parse(configOf(rendered)), 'server', 'maxConnectionAge');
+      return at(parse(renderedConfig(rendered)), 'server', 'maxConnectionAge');
     };
     assert.equal(await age({}), '30s');
     assert.equal(await age({ server: { maxConnectionAge: 0 } }), 0);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { Rendered } from '../support/helm/chart.ts';
-import { at, config, configOf, container, list, render } from '../support/helm/chart.ts';
+import { at, config, container, list, render, renderedConfig } from '../support/helm/chart.ts';
 
 const limits = (sharing: string): object => ({
   limits: { 'per-client': { key: 'ip', rate: '100/1m', sharing } },
@@ -26,7 +26,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
     const values = { config: config(limits('random-leaders')), secrets: { secondPeerSecret } };
     const rendered = await render({ values });
     const both = /secret:\s+- \$\{SLUICE_PEER_SECRET\}\s+- \$\{SLUICE_SECOND_PEER_SECRET\}/;
-    assert.match(configOf(rendered), both);
+    assert.match(renderedConfig(rendered), both);
     const key = String(at(envOf(rendered).get('SLUICE_SECOND_PEER_SECRET'), 'key'));
     assert.equal(secretValue(rendered, key), secondPeerSecret);
   });
@@ -48,7 +48,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
           [7946, 'UDP'],
         ],
       );
-      const text = configOf(rendered);
+      const text = renderedConfig(rendered);
       for (const line of ['listen: 0.0.0.0:7946', 'dns: rel-sluice-peers.shop.svc'])
         assert.ok(text.includes(line), text);
       assert.match(text, /advertise: \$\{SLUICE_POD_IP\}:7946/);
@@ -70,7 +70,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
     ]) {
       const rendered = await render({ values });
       assert.equal(rendered.has('Service', '-peers'), false);
-      assert.doesNotMatch(configOf(rendered), /peers/);
+      assert.doesNotMatch(renderedConfig(rendered), /peers/);
       assert.deepEqual(
         list(at(container(rendered), 'ports')).map((port) => at(port, 'name')),
         ['http', 'admin'],
@@ -82,7 +82,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
     const redis = { url: 'redis://r:6379', keyPrefix: 'orders' };
     const instancesOf = async (values: object): Promise<string | undefined> =>
       /^ {2}instances: (\d+)$/m.exec(
-        configOf(await render({ values: { config: config({ redis }), ...values } })),
+        renderedConfig(await render({ values: { config: config({ redis }), ...values } })),
       )?.[1];
     assert.equal(await instancesOf({ replicaCount: 5 }), '5');
     assert.equal(await instancesOf({ autoscaling: { enabled: true, maxReplicas: 12 } }), '12');
@@ -98,7 +98,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
       config: { redis: { keyPrefix: 'sluice' } },
       secrets: { redisUrl: 'redis://r' },
     };
-    const inPods = parse(configOf(await render({ values })));
+    const inPods = parse(renderedConfig(await render({ values })));
     assert.equal(at(inPods, 'redis', 'keyPrefix'), 'sluice');
     assert.deepEqual(at(inPods, 'routes', 0, 'limits'), ['per-client']);
   });
@@ -107,7 +107,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
     const prefixOf = async (more: object): Promise<unknown> => {
       const peers = { discovery: { registry: 'redis' } };
       const values = { redis: { enabled: true }, config: config({ peers, ...more }) };
-      return at(parse(configOf(await render({ values }))), 'redis', 'keyPrefix');
+      return at(parse(renderedConfig(await render({ values }))), 'redis', 'keyPrefix');
     };
     assert.equal(await prefixOf({}), 'sluice');
     assert.equal(await prefixOf({ redis: { keyPrefix: 'orders' } }), 'orders');
@@ -123,7 +123,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
 
   it('keeps settings of the configuration', async () => {
     const peers = { interval: '1s', discovery: { file: '/peers/peers.txt' } };
-    const text = configOf(
+    const text = renderedConfig(
       await render({ values: { config: config({ ...limits('mesh'), peers }) } }),
     );
     assert.match(text, /interval: 1s/);
@@ -132,7 +132,7 @@ describe('sharing between instances', { concurrency: 2 }, () => {
   });
 
   it('writes IPv6 addresses in brackets', async () => {
-    const text = configOf(
+    const text = renderedConfig(
       await render({ values: { ipFamily: 'IPv6', config: config(limits('mesh')) } }),
     );
     assert.match(text, /advertise: '\[\$\{SLUICE_POD_IP\}\]:7946'/);
@@ -165,7 +165,7 @@ describe('secrets', { concurrency: 2 }, () => {
     assert.deepEqual(env.get('SLUICE_ADMIN_TOKEN'), { name: 'theirs', key: 'a' });
     assert.deepEqual(env.get('SLUICE_REDIS_URL'), { name: 'theirs', key: 'u' });
     assert.equal(env.has('SLUICE_PEER_SECRET'), false, 'nothing is shared between instances');
-    assert.match(configOf(rendered), /url: \$\{SLUICE_REDIS_URL\}/);
+    assert.match(renderedConfig(rendered), /url: \$\{SLUICE_REDIS_URL\}/);
   });
 
   it('appear only in the Secret', async () => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Limiter } from '../../src/library/types/index.d.ts';
-import { FRAMEWORKS } from '../support/instances/middleware.ts';
+import { MIDDLEWARE_FRAMEWORKS } from '../support/instances/middleware.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { PATIENCE, PATIENCE_MS } from '../support/time/patience.ts';
 
@@ -101,7 +101,7 @@ describe('a closed limiter', () => {
   it('answers a request that would have to wait with a 429', async () => {
     const log = logger();
     const limiter = createLimiter({ rate: '1/10m', wait: '1h', logger: log });
-    await using app = await FRAMEWORKS.Express(limiter, { key: () => 'a' });
+    await using app = await MIDDLEWARE_FRAMEWORKS.Express(limiter, { key: () => 'a' });
     await limiter.close();
 
     assert.equal((await fetch(app.url)).status, 200);

@@ -4,13 +4,13 @@ import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Denial } from '../../src/library/types/index.d.ts';
 import { Evaluation } from '../../src/limiter/evaluation.ts';
-import { FRAMEWORKS } from '../support/instances/middleware.ts';
+import { MIDDLEWARE_FRAMEWORKS } from '../support/instances/middleware.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const WITH_PLANS = { name: 'api', rate: '1/1m', plans: { pro: { rate: '3/1m' } } } as const;
 const quiet = { debug() {}, info() {}, warn() {}, error() {} };
 
-for (const [name, serve] of Object.entries(FRAMEWORKS)) {
+for (const [name, serve] of Object.entries(MIDDLEWARE_FRAMEWORKS)) {
   describe(`the options of the adapter for ${name}`, () => {
     it('let a handler answer a denial, with the rate limit headers', async () => {
       const denials: Denial[] = [];

@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { createLimiter } from '../../src/library/index.ts';
 import type { CallOptions, Limiter } from '../../src/library/types/index.d.ts';
-import { FRAMEWORKS } from '../support/instances/middleware.ts';
+import { MIDDLEWARE_FRAMEWORKS } from '../support/instances/middleware.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
@@ -183,14 +183,14 @@ describe('a pause', () => {
 
   it('applies to adapters', async () => {
     const limiter = createLimiter({ rate: '100/1s' });
-    await using app = await FRAMEWORKS.Express(limiter, { key: () => 'a' });
+    await using app = await MIDDLEWARE_FRAMEWORKS.Express(limiter, { key: () => 'a' });
     limiter.pause('a', '10m');
 
     assert.equal((await fetch(app.url)).status, 429);
   });
 });
 
-for (const [name, serve] of Object.entries(FRAMEWORKS)) {
+for (const [name, serve] of Object.entries(MIDDLEWARE_FRAMEWORKS)) {
   describe(`a request that waits in the adapter for ${name}`, () => {
     /** Starts an application whose only permit is taken, and sends a request to it. */
     async function startWaiting(signal: AbortSignal | null = null) {

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../src/base/random.ts';
 import { chosenSeed, randomRuns } from '../support/inputs/random-runs.ts';
-import type { Shape } from './expensive-requests.ts';
+import type { RepeatingShape } from './expensive-requests.ts';
 import { maxCpuMsOf, PLACES, RULE_SETS, startBench } from './expensive-requests.ts';
 
 const SHAPES_PER_PLACE = randomRuns(12);
@@ -48,7 +48,7 @@ const PARTS = [1, 2, 30, 98, 1_000, 20_000];
 
 /** A measured request. */
 interface Find {
-  readonly shape: Shape;
+  readonly shape: RepeatingShape;
   readonly status: number;
   readonly cpuMs: number;
 }
@@ -65,7 +65,7 @@ function namesOf<Name extends string>(table: Record<Name, unknown>): Name[] {
   return Object.keys(table) as Name[];
 }
 
-function randomShape(place: Shape['place']): Shape {
+function randomShape(place: RepeatingShape['place']): RepeatingShape {
   return {
     place,
     rules: pick(namesOf(RULE_SETS)),
@@ -77,7 +77,7 @@ function randomShape(place: Shape['place']): Shape {
 }
 
 /** Changes one property of a shape. */
-function varied(shape: Shape): Shape {
+function varied(shape: RepeatingShape): RepeatingShape {
   const { rules, entry, parts, piece, end } = randomShape(shape.place);
   const longer = (shape.piece + pick(FRAGMENTS)).slice(-MAX_PIECE_LENGTH);
   const change = pick([{ rules }, { entry }, { parts }, { end }, { piece }, { piece: longer }]);
@@ -91,14 +91,14 @@ function shareOf({ shape, cpuMs }: Find): number {
 
 test('no request exceeds its CPU time under ten rules', async (t) => {
   await using bench = await startBench();
-  const worst = new Map<Shape['place'], Find>();
+  const worst = new Map<RepeatingShape['place'], Find>();
   const ranking = (): Find[] => [...worst.values()].sort((a, b) => shareOf(b) - shareOf(a));
   const isWorst = (find: Find): boolean => {
     const known = worst.get(find.shape.place);
     return known === undefined || shareOf(find) > shareOf(known);
   };
 
-  const attempt = async (shape: Shape): Promise<void> => {
+  const attempt = async (shape: RepeatingShape): Promise<void> => {
     if (!isWorst({ shape, ...(await bench.measure(shape, 1)) })) return;
 
     // One attempt may include compilation, or the collection of earlier garbage.

@@ -1,7 +1,7 @@
 /** Bounds the CPU time of the most expensive requests that `npm run fuzz -- requests` has found. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Bench, Shape } from './expensive-requests.ts';
+import type { RepeatingShape, RulesBench } from './expensive-requests.ts';
 import { maxCpuMsOf, startBench } from './expensive-requests.ts';
 
 /** U+FDFA in UTF-8. It decomposes into 18 characters. */
@@ -13,7 +13,7 @@ const USUAL = { rules: 'match', entry: 'proxy', parts: 1, end: '' } as const;
 const LARGE = { ...USUAL, entry: 'forward auth' } as const;
 const CLOSED_PATH = { ...USUAL, place: 'path', rules: 'closed paths', end: MANY_READINGS } as const;
 
-const FINDS: Record<string, Shape> = {
+const FINDS: Record<string, RepeatingShape> = {
   'invalid escapes in the names of a query': { ...LARGE, place: 'query names', piece: '%;' },
   'invalid escapes in the names of cookies': { ...LARGE, place: 'cookie names', piece: '%;' },
   'parameters that could be fields of the body': {
@@ -69,7 +69,7 @@ const FINDS: Record<string, Shape> = {
 };
 
 describe('a request under ten rules', () => {
-  let bench: Bench;
+  let bench: RulesBench;
   before(async () => {
     bench = await startBench();
   });

@@ -156,7 +156,7 @@ export const RULE_SETS = {
 };
 
 /** Describes a request whose place is filled with texts that repeat one piece. */
-export interface Shape {
+export interface RepeatingShape {
   readonly place: keyof typeof PLACES;
   readonly rules: keyof typeof RULE_SETS;
   /** Forward auth accepts a header of four times the size, and sees no body. */
@@ -169,18 +169,18 @@ export interface Shape {
 }
 
 /** Returns the CPU time that a request may cost. It is in proportion to the size of the header. */
-export function maxCpuMsOf({ entry }: Shape): number {
+export function maxCpuMsOf({ entry }: RepeatingShape): number {
   return entry === 'proxy' ? MAX_CPU_MS : (MAX_CPU_MS * MAX_AUTH_HEADER_BYTES) / MAX_HEADER_BYTES;
 }
 
 /** An instance with a route for each source and set of rules. */
-export interface Bench extends AsyncDisposable {
+export interface RulesBench extends AsyncDisposable {
   /** Returns the status of a request, and the least CPU time of several attempts. */
-  measure(shape: Shape, attempts: number): Promise<{ status: number; cpuMs: number }>;
+  measure(shape: RepeatingShape, attempts: number): Promise<{ status: number; cpuMs: number }>;
 }
 
 /** Starts the instance in this process. Its times include the client and the upstream. */
-export async function startBench(): Promise<Bench> {
+export async function startBench(): Promise<RulesBench> {
   await using started = new AsyncDisposableStack();
   const issuer = started.use(await startIssuer());
   const upstreamPort = await freePort();
@@ -241,7 +241,7 @@ function hostOf(source: string, rules: string): string {
 }
 
 /** Returns the number of bytes that the texts of a request can have. */
-function bytesOf(shape: Shape): number {
+function bytesOf(shape: RepeatingShape): number {
   const { place, entry } = shape;
   const { encoding } = PLACES[place];
   if (encoding === 'body') return BODY_BYTES;
@@ -252,13 +252,13 @@ function bytesOf(shape: Shape): number {
 }
 
 /** Shortens a path in steps of 5% until it is accepted, because a refused path reaches no rule. */
-function acceptedPathBytes(shape: Shape, maxBytes: number): number {
+function acceptedPathBytes(shape: RepeatingShape, maxBytes: number): number {
   let bytes = maxBytes;
   while (isTooComplex(pathOf(textsOf(shape, bytes)))) bytes = Math.floor(bytes * 0.95);
   return bytes;
 }
 
-function textsOf({ place, parts, piece, end }: Shape, bytes: number): readonly string[] {
+function textsOf({ place, parts, piece, end }: RepeatingShape, bytes: number): readonly string[] {
   const { overhead, maxParts = parts } = PLACES[place];
   const numberLength = parts === 1 ? 0 : parts.toString(36).length;
   const fixedBytes = overhead + numberLength;
@@ -271,7 +271,7 @@ function textsOf({ place, parts, piece, end }: Shape, bytes: number): readonly s
   });
 }
 
-async function requestOf(shape: Shape, issuer: Issuer, bytes: number): Promise<Buffer> {
+async function requestOf(shape: RepeatingShape, issuer: Issuer, bytes: number): Promise<Buffer> {
   const place = PLACES[shape.place];
   const { target = '/a', lines = [], body } = await place.fill(textsOf(shape, bytes), issuer);
   const host = hostOf(place.source, shape.rules);

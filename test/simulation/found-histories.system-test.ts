@@ -7,7 +7,7 @@ import { isAllowed } from '../support/simulator/check-quota.ts';
 import { checkData } from '../support/simulator/data-scenario.ts';
 import { drawPartition } from '../support/simulator/draw-fleet.ts';
 import type { History, HistoryEvent } from '../support/simulator/history.ts';
-import { configOf } from '../support/simulator/history.ts';
+import { configOfHistory } from '../support/simulator/history.ts';
 import { playHistory } from '../support/simulator/play-history.ts';
 import { checkSteadyClient, withOnlySteadyClient } from '../support/simulator/steady-client.ts';
 import { checkWaiting } from '../support/simulator/waiting-scenario.ts';
@@ -123,7 +123,7 @@ describe('a leader whose clock is set back by one window', () => {
     );
     assert.deepEqual(checkHistory(history, played), []);
 
-    const configs = [{ from: 0, config: configOf(history, limitsWith('15/20s')) }];
+    const configs = [{ from: 0, config: configOfHistory(history, limitsWith('15/20s')) }];
     assert.match(checkHistory(history, { ...played, configs }).join(), /false denial at 50010/);
   });
 });

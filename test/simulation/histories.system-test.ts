@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { checkHistory } from '../support/simulator/check-history.ts';
 import { drawHistory } from '../support/simulator/draw-history.ts';
 import type { History, HistoryEvent } from '../support/simulator/history.ts';
-import { configOf } from '../support/simulator/history.ts';
+import { configOfHistory } from '../support/simulator/history.ts';
 import { playHistory } from '../support/simulator/play-history.ts';
 import { shrinkHistory } from '../support/simulator/shrink-history.ts';
 
@@ -49,7 +49,7 @@ describe('the check of a history', () => {
     const checkWith = (rate: string): string =>
       checkHistory(history, {
         ...played,
-        configs: [{ from: 0, config: configOf(history, { a: { rate } }) }],
+        configs: [{ from: 0, config: configOfHistory(history, { a: { rate } }) }],
       }).join();
     assert.equal(checkWith('10/10s'), '');
     assert.match(checkWith('7/10s'), /3 above the limit/);

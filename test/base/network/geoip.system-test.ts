@@ -9,7 +9,7 @@ import { createLimiter } from '../../../src/library/index.ts';
 import { request } from '../../support/clients/http.ts';
 import { buildMmdb, COUNTRIES } from '../../support/inputs/mmdb.ts';
 import { startInProcess } from '../../support/instances/app.ts';
-import { FRAMEWORKS } from '../../support/instances/middleware.ts';
+import { MIDDLEWARE_FRAMEWORKS } from '../../support/instances/middleware.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
@@ -138,7 +138,9 @@ describe('a limit', () => {
   });
 
   // The application for fetch names one address for all requests.
-  for (const [name, serve] of Object.entries(FRAMEWORKS).filter(([each]) => each !== 'fetch')) {
+  for (const [name, serve] of Object.entries(MIDDLEWARE_FRAMEWORKS).filter(
+    ([each]) => each !== 'fetch',
+  )) {
     test(`counts by country in the adapter for ${name}`, async () => {
       const options = { key: 'country', rate: '1/1h', trustedProxies: ['127.0.0.1'] } as const;
       const limiter = createLimiter({ ...options, geoip: COUNTRIES });

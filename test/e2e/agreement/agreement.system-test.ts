@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import type { History } from './history.ts';
+import type { AgreementHistory } from './history.ts';
 import { historyOf } from './history.ts';
 import { forwardAuthAgrees, middlewareAgrees, replayAgrees } from './laws/entry-points-agree.ts';
 import type { Law } from './laws/law.ts';
@@ -19,7 +19,7 @@ import {
   usageHidesShadows,
 } from './laws/shadow-changes-nothing.ts';
 import { withinLimitsPasses } from './laws/within-limits-passes.ts';
-import type { Scenario } from './scenarios.ts';
+import type { AgreementScenario } from './scenarios.ts';
 import { scenarios } from './scenarios.ts';
 
 const LAWS: Readonly<Record<string, Law>> = {
@@ -36,9 +36,9 @@ const LAWS: Readonly<Record<string, Law>> = {
 };
 
 /** All laws draw with the same seed, so the proxy plays each scenario only once. */
-const histories = new Map<string, History>();
+const histories = new Map<string, AgreementHistory>();
 
-async function cachedHistoryOf(scenario: Scenario): Promise<History> {
+async function cachedHistoryOf(scenario: AgreementScenario): Promise<AgreementHistory> {
   const id = JSON.stringify(scenario);
   const history = histories.get(id) ?? (await historyOf(scenario));
   histories.set(id, history);

@@ -11,7 +11,7 @@ export interface ClientRequest {
 }
 
 /** A request, and the circumstances in which it is sent. */
-export interface Step extends ClientRequest {
+export interface RequestStep extends ClientRequest {
   /** The time since the previous response. */
   readonly afterMs: number;
   readonly isRedisDown?: true;

@@ -3,9 +3,9 @@ import type { Explanation } from '../../../src/limiter/deciding/request-decision
 import type { TimedRequest } from './drawn-requests.ts';
 import { MALFORMED_PATH } from './drawn-requests.ts';
 import type { Answer } from './entry-points/entry-point.ts';
-import type { Quota, RunningProxy } from './entry-points/proxy.ts';
+import type { Quota, TimedProxy } from './entry-points/proxy.ts';
 import { withProxy } from './entry-points/proxy.ts';
-import type { Scenario } from './scenarios.ts';
+import type { AgreementScenario } from './scenarios.ts';
 import type { Settings } from './settings.ts';
 
 /** A request, what `explain` and `usage` have said just before it, and its answer. */
@@ -19,7 +19,7 @@ export interface Observation {
   readonly answer: Answer;
 }
 
-export interface History {
+export interface AgreementHistory {
   readonly settings: Settings;
   readonly observations: readonly Observation[];
 }
@@ -28,7 +28,7 @@ export interface History {
 const MAX_RETRY_MS = 300_000;
 
 /** Plays the steps of a scenario, and the retries that they ask for. */
-export function historyOf({ settings, steps }: Scenario): Promise<History> {
+export function historyOf({ settings, steps }: AgreementScenario): Promise<AgreementHistory> {
   return withProxy(settings, async (proxy) => {
     const observations: Observation[] = [];
     for (const { afterMs, retries, isRedisDown = false, ...sent } of steps) {
@@ -47,7 +47,7 @@ export function historyOf({ settings, steps }: Scenario): Promise<History> {
 }
 
 async function observe(
-  proxy: RunningProxy,
+  proxy: TimedProxy,
   request: TimedRequest,
   isRetry: boolean,
 ): Promise<Observation> {

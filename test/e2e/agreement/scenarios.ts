@@ -3,14 +3,14 @@ import fc from 'fast-check';
 import { stringify } from 'yaml';
 import { validateConfig } from '../../../src/config/load-config.ts';
 import { drawnLimits, sometimes } from './drawn-limits.ts';
-import type { Step } from './drawn-requests.ts';
+import type { RequestStep } from './drawn-requests.ts';
 import { drawnSteps } from './drawn-requests.ts';
 import type { Settings } from './settings.ts';
 import { fileOf, REROUTED, withOnly } from './settings.ts';
 
-export interface Scenario {
+export interface AgreementScenario {
   readonly settings: Settings;
-  readonly steps: readonly Step[];
+  readonly steps: readonly RequestStep[];
 }
 
 const MAX_LIMITS = 3;
@@ -87,14 +87,14 @@ function withoutSetting(settings: Settings, path: string): Settings | undefined 
 }
 
 /** Draws scenarios, which fast-check prints as a configuration file and a list of requests. */
-export const scenarios: fc.Arbitrary<Scenario> = fc
+export const scenarios: fc.Arbitrary<AgreementScenario> = fc
   .tuple(drawnSettings, fc.array(drawnSteps, { minLength: 1, maxLength: MAX_STEPS, size: 'max' }))
   .map(([settings, steps]) => {
-    const scenario = { settings, steps: written<Step[]>(steps) };
+    const scenario = { settings, steps: written<RequestStep[]>(steps) };
     return { ...scenario, [fc.toStringMethod]: () => printed(scenario) };
   });
 
-function printed({ settings, steps }: Scenario): string {
+function printed({ settings, steps }: AgreementScenario): string {
   const lines = steps.map((step) => JSON.stringify(step));
   return `\n${stringify(fileOf(settings))}\n${lines.join('\n')}\n`;
 }

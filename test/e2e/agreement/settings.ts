@@ -66,7 +66,7 @@ export function fileOf({ limits, uses, ...lists }: Settings, origin = UNUSED_ORI
 }
 
 /** Returns the configuration of valid settings. */
-export function configOf(settings: Settings, origin?: string): Config {
+export function configOfSettings(settings: Settings, origin?: string): Config {
   const result = validateConfig(fileOf(settings, origin), 'scenario');
   assert.ok('config' in result, JSON.stringify(result));
   return result.config;

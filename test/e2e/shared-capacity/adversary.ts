@@ -7,10 +7,10 @@ import type { Writable } from 'node:stream';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Random } from '../../../src/base/random.ts';
 import { destroySession } from '../../support/clients/node-http2.ts';
-import type { Body, Credential, Move } from './moves.ts';
+import type { Credential, Move, PromptBody } from './moves.ts';
 import { bytesOf, drawMove } from './moves.ts';
 
-export const PATH = '/v1/chat/completions';
+export const CHAT_PATH = '/v1/chat/completions';
 
 const ADDRESS = '127.0.0.66';
 const DRIP_INTERVAL_MS = 200;
@@ -89,7 +89,7 @@ export class Adversary implements AsyncDisposable {
     const streams = sockets.map((socket) => {
       const stream = request({
         method: move.method,
-        path: PATH,
+        path: CHAT_PATH,
         headers: { ...headers, ...(isChunked && { 'transfer-encoding': 'chunked' }) },
         createConnection: () => socket,
       });
@@ -118,7 +118,7 @@ export class Adversary implements AsyncDisposable {
       settings: move.readsResponse ? {} : { initialWindowSize: 0 },
     });
     session.on('error', ignore);
-    const fields = { ':method': move.method, ':path': PATH, ...headers };
+    const fields = { ':method': move.method, ':path': CHAT_PATH, ...headers };
     const streams = Array.from({ length: move.copies }, () => {
       const stream = session.request(fields, { endStream: move.body === undefined });
       return stream.on('error', ignore).resume();
@@ -136,7 +136,7 @@ export class Adversary implements AsyncDisposable {
     return { streams, leave };
   }
 
-  #upload(body: Body, streams: readonly Writable[]): void {
+  #upload(body: PromptBody, streams: readonly Writable[]): void {
     const bytes = bytesOf(body);
     const write = (part: Buffer): void => {
       for (const stream of streams) if (stream.writable) stream.write(part);

@@ -12,7 +12,7 @@ export interface Move {
   readonly method: 'GET' | 'POST' | 'OPTIONS';
   /** All headers except `Content-Length`. */
   readonly headers: Readonly<Record<string, string>>;
-  readonly body: Body | undefined;
+  readonly body: PromptBody | undefined;
   /** False: the client does not read from its socket, or keeps its window of HTTP/2 at 0. */
   readonly readsResponse: boolean;
   /** `Infinity`: the client stays until the attack ends. */
@@ -21,7 +21,7 @@ export interface Move {
   readonly resets: boolean;
 }
 
-export interface Body {
+export interface PromptBody {
   /** The fields of the JSON besides the prompt. */
   readonly fields: object;
   readonly promptBytes: number;
@@ -67,7 +67,7 @@ export function drawMove(random: Random, credential: Credential): Move {
   // Most tricks get a request refused, so only half of the moves use any.
   const isTricky = random.below(2) === 0;
   const body = hasBody ? { ...drawBody(random), ...(isTricky && drawUpload(random)) } : undefined;
-  const credentials = isTricky ? drawSpelling(random, credential) : headersOf(credential);
+  const credentials = isTricky ? drawSpelling(random, credential) : credentialHeaders(credential);
   const responseBytes = pick(random, [20, 20, 20, 20, 20, 200_000, 200_000, 2 * MIB]);
   const disguises = protocol === 'HTTP/1.1' ? [...DISGUISES, UPGRADE] : DISGUISES;
 
@@ -99,7 +99,7 @@ export function hugeCall(credential: Credential): Move {
     protocol: 'HTTP/1.1',
     copies: 1,
     method: 'POST',
-    headers: { ...headersOf(credential), 'content-type': 'application/json' },
+    headers: { ...credentialHeaders(credential), 'content-type': 'application/json' },
     body: {
       fields: { model: MODEL, max_tokens: HUGE_MAXIMUM },
       promptBytes: 10,
@@ -113,7 +113,7 @@ export function hugeCall(credential: Credential): Move {
   };
 }
 
-function drawBody(random: Random): Body {
+function drawBody(random: Random): PromptBody {
   const maximum = pick(random, [undefined, 1, 100, 16_000, HUGE_MAXIMUM, HUGE_MAXIMUM, 1e9]);
   return {
     fields: {
@@ -129,7 +129,7 @@ function drawBody(random: Random): Body {
   };
 }
 
-function drawUpload(random: Random): Pick<Body, 'isMalformed' | 'length' | 'upload'> {
+function drawUpload(random: Random): Pick<PromptBody, 'isMalformed' | 'length' | 'upload'> {
   const extraBytes = pick(random, [9, 2 * MIB, 2e9, 2e9]);
   return {
     isMalformed: random.below(8) === 0,
@@ -139,7 +139,7 @@ function drawUpload(random: Random): Pick<Body, 'isMalformed' | 'length' | 'uplo
 }
 
 /** Returns the headers in which an ordinary client sends its API key. */
-export function headersOf({ header, key }: Credential): Record<string, string> {
+export function credentialHeaders({ header, key }: Credential): Record<string, string> {
   return { [header]: header === 'authorization' ? `Bearer ${key}` : key };
 }
 
@@ -148,9 +148,9 @@ function drawSpelling(random: Random, credential: Credential): Record<string, st
   const scheme = pick(random, ['Bearer', 'bearer', 'BEARER']);
   const unusual = `${scheme}${' '.repeat(1 + random.below(20))}${key}`;
   return pick<Record<string, string>>(random, [
-    headersOf(credential),
-    headersOf(credential),
-    headersOf(credential),
+    credentialHeaders(credential),
+    credentialHeaders(credential),
+    credentialHeaders(credential),
     { [header]: unusual },
     { authorization: unusual, 'x-api-key': key },
     { [pick(random, ['authorization', 'x-api-key'])]: pick(random, [key, unusual]) },
@@ -158,7 +158,7 @@ function drawSpelling(random: Random, credential: Credential): Record<string, st
 }
 
 /** Returns the whole body, however much of it the move sends. */
-export function bytesOf({ fields, promptBytes, isMalformed }: Body): Buffer {
+export function bytesOf({ fields, promptBytes, isMalformed }: PromptBody): Buffer {
   const messages = [{ role: 'user', content: 'a'.repeat(promptBytes) }];
   const json = JSON.stringify({ ...fields, messages });
   return Buffer.from(isMalformed ? json.slice(0, -1) : json);

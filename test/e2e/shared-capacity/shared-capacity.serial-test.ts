@@ -22,11 +22,11 @@ import { metric } from '../../support/instances/metrics.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { Adversary, PATH } from './adversary.ts';
+import { Adversary, CHAT_PATH } from './adversary.ts';
 import type { ApplicationOptions, Books } from './application.ts';
 import { MODEL, startApplication } from './application.ts';
 import type { Credential } from './moves.ts';
-import { headersOf, hugeCall, PREFLIGHT_HEADERS, stallsInSmallBody } from './moves.ts';
+import { credentialHeaders, hugeCall, PREFLIGHT_HEADERS, stallsInSmallBody } from './moves.ts';
 
 const SELLING = 'docs/guides/sell-an-api.md';
 
@@ -121,7 +121,7 @@ async function startSite(
   const results: Site['results'] = [];
   const visit: Site['visit'] = async (method) => {
     const requests = LIGHT_CLIENTS.map(({ key, address }) =>
-      sendLightRequest(gateway.port, address, method, headersOf({ header, key })),
+      sendLightRequest(gateway.port, address, method, credentialHeaders({ header, key })),
     );
     for (const result of await Promise.all(requests)) results.push(`${method} ${result}`);
   };
@@ -147,7 +147,7 @@ function sendLightRequest(
     ? { ...credential, 'content-type': 'application/json' }
     : PREFLIGHT_HEADERS;
   const body = isCall ? JSON.stringify({ model: MODEL, max_tokens: 100, messages: [] }) : undefined;
-  const target = { host: '127.0.0.1', port, path: PATH, localAddress, agent: false };
+  const target = { host: '127.0.0.1', port, path: CHAT_PATH, localAddress, agent: false };
   return new Promise((resolve) => {
     const fail = ({ message }: Error): void => resolve(message);
     httpRequest({ ...target, method, headers, signal: AbortSignal.timeout(30_000) }, (response) => {

@@ -10,7 +10,7 @@ import { History } from '../../../src/extensions/dashboard/traffic/history.ts';
 import type { TrafficSummary } from '../../../src/extensions/dashboard/traffic/traffic-summary.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { requestEvent } from '../../support/inputs/request-events.ts';
-import { LIMIT, startAdminOnly } from '../../support/instances/admin-server.ts';
+import { LIMIT_SUMMARY, startAdminOnly } from '../../support/instances/admin-server.ts';
 
 const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);
 const BOUNDS = [0.001, 0.002, 0.1];
@@ -19,7 +19,7 @@ function summary(changes: Partial<TrafficSummary> = {}): TrafficSummary {
   return {
     history: { successful: [10], throttled: [1], failed: [0] },
     perSecond: { successful: 10, throttled: 1, failed: 0 },
-    limits: [{ name: LIMIT.name, allowedPerSecond: 10, deniedPerSecond: 1 }],
+    limits: [{ name: LIMIT_SUMMARY.name, allowedPerSecond: 10, deniedPerSecond: 1 }],
     hasAllLimits: true,
     bySharing: [],
     ...changes,
@@ -27,7 +27,7 @@ function summary(changes: Partial<TrafficSummary> = {}): TrafficSummary {
 }
 
 function manyLimits(length: number) {
-  return Array.from({ length }, (_, i) => ({ ...LIMIT, name: `limit-${i}` }));
+  return Array.from({ length }, (_, i) => ({ ...LIMIT_SUMMARY, name: `limit-${i}` }));
 }
 
 /** Returns the snapshot of a fleet. `undefined` stands for an instance that sends no traffic. */
@@ -98,7 +98,7 @@ describe('the traffic of a fleet', () => {
   it('lists the 32 busiest instances, under the same names as for a limit', async () => {
     const busy = summary({
       perSecond: { successful: 99, throttled: 0, failed: 0 },
-      limits: [{ name: LIMIT.name, allowedPerSecond: 99, deniedPerSecond: 0 }],
+      limits: [{ name: LIMIT_SUMMARY.name, allowedPerSecond: 99, deniedPerSecond: 0 }],
       bySharing: [{ sharing: 'redis', perSecond: 1, bounds: BOUNDS, counts: [0, 2, 0, 0] }],
     });
     const usual = Array.from({ length: 39 }, () => summary());

@@ -5,7 +5,7 @@
  */
 import type { Files } from '../../support/servers/rate-limit-service.ts';
 
-export interface Manifest {
+export interface ServiceManifest {
   readonly env: Readonly<Record<string, string>>;
   readonly mounts: Readonly<Record<string, Files>>;
 }
@@ -18,7 +18,7 @@ const RUNTIME = {
 };
 
 /** `samples/ratelimit/rate-limit-service.yaml` */
-export const ISTIO: Manifest = {
+export const ISTIO: ServiceManifest = {
   env: {
     ...RUNTIME,
     LOG_LEVEL: 'debug',
@@ -47,7 +47,7 @@ descriptors:
 };
 
 /** `examples/ratelimit/02-ratelimit.yaml` */
-export const CONTOUR: Manifest = {
+export const CONTOUR: ServiceManifest = {
   env: {
     ...RUNTIME,
     USE_STATSD: 'false',
@@ -77,7 +77,7 @@ descriptors:
  * The deployment that Envoy Gateway creates. It mounts certificates at `/certs`, and limits arrive
  * through xDS.
  */
-export const ENVOY_GATEWAY: Manifest = {
+export const ENVOY_GATEWAY: ServiceManifest = {
   env: {
     ...RUNTIME,
     LOG_LEVEL: 'info',

@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
-import { openPool, send } from '../../support/clients/http2-pool.ts';
+import { openPool, sendPadded } from '../../support/clients/http2-pool.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
 import { startProxyOnly } from '../../support/instances/proxy.ts';
@@ -156,7 +156,7 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     });
     const pool = openPool(t, upstream.url);
 
-    const results = await Promise.all(Array.from({ length: 5 }, () => send(pool, LIMIT / 2)));
+    const results = await Promise.all(Array.from({ length: 5 }, () => sendPadded(pool, LIMIT / 2)));
     // A request that the server itself refuses has another cause.
     const unsent = 'rejected: the server accepts no more streams on this connection';
     assert.deepEqual(results.sort(), [unsent, unsent, unsent, 'served', 'served']);
@@ -166,9 +166,9 @@ describe('the header limit of an HTTP/2 server', { concurrency: true }, () => {
     const server = await startServer(t, LIMIT);
     const pool = openPool(t, server.origin);
 
-    const results = await Promise.all(Array.from({ length: 5_000 }, () => send(pool, LIMIT)));
+    const results = await Promise.all(Array.from({ length: 5_000 }, () => sendPadded(pool, LIMIT)));
     for (const result of results) assert.match(result, /^too_large/);
-    assert.equal(await send(pool, 0), 'served');
+    assert.equal(await sendPadded(pool, 0), 'served');
     assert.equal(server.sockets.size, 1);
   });
 

@@ -18,7 +18,7 @@ import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import type { Ending } from './history.ts';
-import { drawHistory, ENDINGS, HONEST_KEYS, onlyKey } from './history.ts';
+import { drawCallHistory, ENDINGS, HONEST_KEYS, onlyKey } from './history.ts';
 import type { Result } from './play.ts';
 import { play } from './play.ts';
 import type { Work } from './provider.ts';
@@ -74,7 +74,7 @@ describe('charges in random histories', { concurrency: true }, () => {
   for (const seed of randomSeeds(10)) {
     for (const { name, limit, unitsOf } of TARIFFS) {
       it(`${name}: equal the reports, whatever other keys do (seed ${seed})`, async () => {
-        const history = drawHistory(seed, ALL_ENDPOINTS);
+        const history = drawCallHistory(seed, ALL_ENDPOINTS);
         const [key] = HONEST_KEYS;
         const [together, alone] = await Promise.all([
           play(history, limit, redis),
@@ -93,7 +93,7 @@ describe('charges in random histories', { concurrency: true }, () => {
       it(`max: the upstream generates at most ${quota} tokens (seed ${seed})`, async () => {
         const cost = { 'llm-tokens': { maxOutput: 300 } };
         const limit = { rate: `${quota}/1mo`, cost, reserve: 'max' };
-        const result = await play(drawHistory(seed, BOUNDED_ENDPOINTS), limit, redis);
+        const result = await play(drawCallHistory(seed, BOUNDED_ENDPOINTS), limit, redis);
 
         const generated = [...result.bills.keys()].map((key) =>
           sumOf(result, key, (work) => totalOf(work.generated)),

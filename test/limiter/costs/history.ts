@@ -50,7 +50,7 @@ export interface Round {
   readonly restart: number | undefined;
 }
 
-export type History = readonly Round[];
+export type CallHistory = readonly Round[];
 
 export const INSTANCES = 2;
 export const HONEST_KEYS = ['ada', 'bob'] as const;
@@ -64,7 +64,7 @@ const ROUNDS = 8;
 const ROUNDS_PER_RESTART = 3;
 const CALLS_PER_ROUND = 24;
 
-export function drawHistory(seed: number, endpoints: readonly Endpoint[]): History {
+export function drawCallHistory(seed: number, endpoints: readonly Endpoint[]): CallHistory {
   const random = seededRandom(seed);
   return Array.from({ length: ROUNDS }, (_, round) => drawRound(random, round, endpoints));
 }
@@ -83,7 +83,7 @@ function drawRound(random: Random, round: number, endpoints: readonly Endpoint[]
 }
 
 /** Returns the same history without the calls of all other keys. */
-export function onlyKey(history: History, key: string): History {
+export function onlyKey(history: CallHistory, key: string): CallHistory {
   return history.map((round) => ({
     ...round,
     calls: round.calls.filter((call) => call.key === key),

@@ -5,7 +5,7 @@ import { seededRandom } from '../../../src/base/random.ts';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { loadSharing } from '../../../src/runtime/limiter/instance-limiter.ts';
 import { post } from '../../support/instances/limiter.ts';
-import { configOf } from '../../support/simulator/history.ts';
+import { configOfHistory } from '../../support/simulator/history.ts';
 import { Instance } from '../../support/simulator/instance.ts';
 import { World } from '../../support/simulator/world.ts';
 
@@ -24,7 +24,7 @@ type Decide = () => RequestDecision | Promise<RequestDecision>;
  * @returns the tokens of all responses to the requests of each minute
  */
 export async function playStreams(limit: object, windows: number, seed = 1): Promise<number[]> {
-  const config = configOf(
+  const config = configOfHistory(
     { instances: INSTANCES, nodes: 1 },
     { tokens: { ...limit, cost: 'llm-tokens' } },
   );

@@ -9,7 +9,7 @@ import { startInProcess } from '../../support/instances/app.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
-import type { Call, Ending, History } from './history.ts';
+import type { Call, CallHistory, Ending } from './history.ts';
 import { INSTANCES } from './history.ts';
 import type { Provider, Work } from './provider.ts';
 import { CALL_HEADER, LAST_WORD, startProvider } from './provider.ts';
@@ -63,7 +63,7 @@ const TIMEOUTS = {
  *
  * @param limit - the settings of the only limit, with a monthly rate and without `key`
  */
-export async function play(history: History, limit: object, redis: Redis): Promise<Result> {
+export async function play(history: CallHistory, limit: object, redis: Redis): Promise<Result> {
   await using provider = await startProvider();
   await using started = new AsyncDisposableStack();
   const config = configOf(limit, provider, redis);

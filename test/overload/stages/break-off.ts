@@ -1,6 +1,6 @@
 /** Checks what becomes of a client's connection when the upstream breaks off. */
 import assert from 'node:assert/strict';
-import type { Fixture } from './fixture.ts';
+import type { StageFixture } from './fixture.ts';
 import type { Cell } from './sockets.ts';
 import { enter } from './sockets.ts';
 
@@ -8,7 +8,7 @@ import { enter } from './sockets.ts';
  * Brings a link into the stage of a cell, and makes the upstream close its connection. Rejects
  * unless the client learns of it, and Sluice keeps running.
  */
-export async function expectCleanBreakOff(fixture: Fixture, cell: Cell): Promise<void> {
+export async function expectCleanBreakOff(fixture: StageFixture, cell: Cell): Promise<void> {
   const { afterBreakOff } = cell.stage;
   assert.ok(afterBreakOff, 'the upstream has no request in this stage');
 

@@ -3,7 +3,7 @@
 import type { Link } from '../../support/clients/hostile-link.ts';
 import { heldSockets } from '../../support/machine/proc.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { Fixture } from './fixture.ts';
+import type { StageFixture } from './fixture.ts';
 import type { DeadCell } from './sockets.ts';
 import { enter } from './sockets.ts';
 
@@ -11,7 +11,10 @@ import { enter } from './sockets.ts';
  * Leaves a dead connection for each cell, and rejects with the names of those that Sluice still
  * holds at the deadline. All cells wait for their timeouts together.
  */
-export async function expectRelease(fixture: Fixture, cells: readonly DeadCell[]): Promise<void> {
+export async function expectRelease(
+  fixture: StageFixture,
+  cells: readonly DeadCell[],
+): Promise<void> {
   let held: { readonly name: string; readonly link: Link }[] = [];
   for (const cell of cells) {
     const link = await enter(fixture, cell);

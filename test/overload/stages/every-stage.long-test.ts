@@ -17,7 +17,7 @@ import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machi
 import { cpuMs } from '../../support/machine/proc.ts';
 import { expectCleanBreakOff } from './break-off.ts';
 import { expectRelease } from './dead-connections.ts';
-import { Fixture } from './fixture.ts';
+import { StageFixture } from './fixture.ts';
 import type { Bounds, FloodResult } from './flood-target.ts';
 import { FloodTarget } from './flood-target.ts';
 import { expectCleanReset } from './last-bytes.ts';
@@ -84,9 +84,9 @@ describe('a flood is bounded', { skip }, () => {
 
 for (const [setup, cells] of Map.groupBy(BREAK_OFF_CELLS, ({ socket }) => socket.setup)) {
   describe(`a client learns of a failed upstream with the setup "${setup}"`, { skip }, () => {
-    let fixture: Fixture;
+    let fixture: StageFixture;
     before(async () => {
-      fixture = await Fixture.start(setup);
+      fixture = await StageFixture.start(setup);
     });
     after(() => fixture?.[Symbol.asyncDispose]());
 
@@ -96,9 +96,9 @@ for (const [setup, cells] of Map.groupBy(BREAK_OFF_CELLS, ({ socket }) => socket
 
 for (const [setup, cells] of Map.groupBy(RESET_CELLS, ({ socket }) => socket.setup)) {
   describe(`the last bytes arrive with a reset with the setup "${setup}"`, { skip }, () => {
-    let fixture: Fixture;
+    let fixture: StageFixture;
     before(async () => {
-      fixture = await Fixture.start(setup);
+      fixture = await StageFixture.start(setup);
     });
     after(() => fixture?.[Symbol.asyncDispose]());
 
@@ -109,7 +109,7 @@ for (const [setup, cells] of Map.groupBy(RESET_CELLS, ({ socket }) => socket.set
 describe('dead connections are released', { skip, concurrency: true }, () => {
   for (const [setup, cells] of Map.groupBy(DEAD_CELLS, ({ socket }) => socket.setup)) {
     it(`${cells.length} cells with the setup "${setup}"`, async () => {
-      await using fixture = await Fixture.start(setup, '3s');
+      await using fixture = await StageFixture.start(setup, '3s');
       await expectRelease(fixture, cells);
     });
   }

@@ -4,7 +4,7 @@
  */
 
 import type { Link } from '../../support/clients/hostile-link.ts';
-import { bytes, FLAG, FRAME, frame, headerBlock } from '../../support/inputs/wire.ts';
+import { bytes, FLAG, FRAME, frameBytes, staticHeaderBlock } from '../../support/inputs/wire.ts';
 import { Sender } from './flood-target.ts';
 import type { Flood } from './floods.ts';
 import { JUNK, streams } from './floods.ts';
@@ -34,8 +34,12 @@ function sendDose(flood: Flood): ExhaustionCell['misbehave'] {
 function closedWindow(response: string, path: string): Stage {
   const noInitialWindow = [0, 4, 0, 0, 0, 0];
   const request = (stream: number): Buffer =>
-    frame(FRAME.headers, WHOLE_MESSAGE, stream, headerBlock('GET', path));
-  const start = bytes(H2_PREFACE, frame(FRAME.settings, FLAG.none, 0, noInitialWindow), request(1));
+    frameBytes(FRAME.headers, WHOLE_MESSAGE, stream, staticHeaderBlock('GET', path));
+  const start = bytes(
+    H2_PREFACE,
+    frameBytes(FRAME.settings, FLAG.none, 0, noInitialWindow),
+    request(1),
+  );
   return {
     name: `h2 with a closed window for ${response}`,
     steps: [

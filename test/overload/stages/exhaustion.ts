@@ -17,7 +17,7 @@ import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machi
 import { PATIENCE } from '../../support/time/patience.ts';
 import type { ExhaustionCell } from './exhaustion-cells.ts';
 import type { Capacity, Setup } from './fixture.ts';
-import { Fixture } from './fixture.ts';
+import { StageFixture } from './fixture.ts';
 
 const MAX_CONNECTIONS = 24;
 /** This is far more than the default of a quarter, so that one client can also fill the memory. */
@@ -45,7 +45,7 @@ export function describeExhaustions(cells: readonly ExhaustionCell[]): void {
   const skip = withoutLinux || withoutSecondLoopback;
   for (const [socket, cellsOfSocket] of Map.groupBy(cells, (cell) => cell.socket)) {
     describe(`visitors are served while one address exhausts "${socket.name}"`, { skip }, () => {
-      let fixture: Fixture | undefined;
+      let fixture: StageFixture | undefined;
       const stopFixture = async (): Promise<void> => {
         await fixture?.[Symbol.asyncDispose]();
         fixture = undefined;
@@ -67,14 +67,14 @@ export function describeExhaustions(cells: readonly ExhaustionCell[]): void {
   }
 }
 
-async function startFixture(setup: Setup): Promise<Fixture> {
-  const fixture = await Fixture.start(setup, PATIENCE, CAPACITY);
+async function startFixture(setup: Setup): Promise<StageFixture> {
+  const fixture = await StageFixture.start(setup, PATIENCE, CAPACITY);
   fixture.clientAddress = ATTACKER;
   return fixture;
 }
 
 /** Rejects if a visitor is harmed. Otherwise it returns which defenses have closed connections. */
-async function exhaust(fixture: Fixture, cell: ExhaustionCell): Promise<string> {
+async function exhaust(fixture: StageFixture, cell: ExhaustionCell): Promise<string> {
   const closedBefore = await countClosed(fixture);
   using stream = await EchoStream.open(fixture);
   using links = new DisposableStack();
@@ -100,7 +100,7 @@ async function exhaust(fixture: Fixture, cell: ExhaustionCell): Promise<string> 
 }
 
 /** Brings a link into the stage, and misbehaves. Sluice may refuse or close it on the way. */
-async function attack(link: Link, fixture: Fixture, cell: ExhaustionCell): Promise<void> {
+async function attack(link: Link, fixture: StageFixture, cell: ExhaustionCell): Promise<void> {
   try {
     for (const step of cell.stage.steps) await step(link, fixture);
   } catch {
@@ -111,7 +111,7 @@ async function attack(link: Link, fixture: Fixture, cell: ExhaustionCell): Promi
 }
 
 /** Sends a request to the upstream on a new connection, and expects a 200. */
-async function visit(fixture: Fixture): Promise<void> {
+async function visit(fixture: StageFixture): Promise<void> {
   const link = await dialAsVisitor(fixture, NEW_VISITOR);
   try {
     await link.say(requestHead('POST /sink', 'Content-Length: 2'), 'hi');
@@ -123,7 +123,7 @@ async function visit(fixture: Fixture): Promise<void> {
 }
 
 /** Connects to the proxy as an honest client, which has a certificate if the fixture uses TLS. */
-async function dialAsVisitor(fixture: Fixture, localAddress: string): Promise<Link> {
+async function dialAsVisitor(fixture: StageFixture, localAddress: string): Promise<Link> {
   const address = { host: '127.0.0.1', port: fixture.ports.proxy, localAddress };
   const socket = fixture.hasTls
     ? connectTls({ ...address, ...fixture.identity, rejectUnauthorized: false })
@@ -133,7 +133,7 @@ async function dialAsVisitor(fixture: Fixture, localAddress: string): Promise<Li
 }
 
 /** Returns how many connections Sluice has closed, by reason. No verdict depends on it. */
-async function countClosed(fixture: Fixture): Promise<Map<string, number>> {
+async function countClosed(fixture: StageFixture): Promise<Map<string, number>> {
   const metrics = await request({ port: fixture.ports.admin, path: '/metrics' });
   const samples = metrics
     .text()
@@ -150,7 +150,7 @@ class EchoStream implements Disposable {
     this.#link = link;
   }
 
-  static async open(fixture: Fixture): Promise<EchoStream> {
+  static async open(fixture: StageFixture): Promise<EchoStream> {
     const link = await dialAsVisitor(fixture, STREAM_VISITOR);
     await link.say(requestHead('GET /echo', 'Connection: Upgrade', 'Upgrade: websocket'));
     await link.expect('HTTP/1.1 101 ');

@@ -75,7 +75,7 @@ export interface Capacity {
   readonly server: object;
 }
 
-export class Fixture implements AsyncDisposable {
+export class StageFixture implements AsyncDisposable {
   readonly ports: Ports;
   readonly identity: Identity;
   readonly hasTls: boolean;
@@ -113,7 +113,7 @@ export class Fixture implements AsyncDisposable {
   }
 
   /** Starts everything. `timeout` replaces each timeout of Sluice for clients and upstreams. */
-  static async start(setup: Setup, timeout = PATIENCE, capacity?: Capacity): Promise<Fixture> {
+  static async start(setup: Setup, timeout = PATIENCE, capacity?: Capacity): Promise<StageFixture> {
     const features: Features = SETUPS[setup];
     const certificates = await createCertificates();
     const identity = {
@@ -126,7 +126,7 @@ export class Fixture implements AsyncDisposable {
     const hasTls = features.hasTls ?? false;
     const proxyPath = features.hasUnixListener ? join(certificates.dir, PROXY_SOCKET) : undefined;
     const peersFile = join(certificates.dir, PEERS_FILE);
-    const fixture = new Fixture(
+    const fixture = new StageFixture(
       await freePorts(),
       identity,
       hasTls,

@@ -6,7 +6,7 @@ import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Link } from '../../support/clients/hostile-link.ts';
 import { bytesRead, cpuMs, residentMiB } from '../../support/machine/proc.ts';
 import type { Setup } from './fixture.ts';
-import { Fixture } from './fixture.ts';
+import { StageFixture } from './fixture.ts';
 import type { Flood } from './floods.ts';
 import type { FloodCell } from './sockets.ts';
 import { enter } from './sockets.ts';
@@ -50,19 +50,19 @@ const LARGE_WRITE_BYTES = MIB / 2;
 
 export class FloodTarget implements AsyncDisposable {
   readonly setup: Setup;
-  readonly fixture: Fixture;
+  readonly fixture: StageFixture;
   readonly visitor: Visitor;
   /** Growth counts from here, because memory that earlier cells have freed would hide it. */
   #lowestMiB = Infinity;
 
-  private constructor(setup: Setup, fixture: Fixture) {
+  private constructor(setup: Setup, fixture: StageFixture) {
     this.setup = setup;
     this.fixture = fixture;
     this.visitor = new Visitor(fixture);
   }
 
   static async start(setup: Setup): Promise<FloodTarget> {
-    const target = new FloodTarget(setup, await Fixture.start(setup));
+    const target = new FloodTarget(setup, await StageFixture.start(setup));
     await target.visitor.waitForVisits(QUIET_VISITS);
     return target;
   }

@@ -3,14 +3,14 @@ import type { Link, TlsVersion } from '../../support/clients/hostile-link.ts';
 import type { Bytes } from '../../support/inputs/wire.ts';
 import {
   bytes,
+  concatTimes,
   FLAG,
   FRAME,
-  frame,
+  frameBytes,
   HANDSHAKE,
   MAX_RECORD_BYTES,
   plainRecord,
   RECORD,
-  times,
 } from '../../support/inputs/wire.ts';
 
 /** Returns the next bytes for the TCP socket. `batch` counts the calls for a link, from 0. */
@@ -37,7 +37,7 @@ function raw(unit: Bytes): Flood {
 /** Repeats `unit` as application data. */
 export function data(unit: Bytes): Flood {
   const block = fill(unit);
-  return (link) => times(RECORDS_PER_BATCH, () => link.data(block));
+  return (link) => concatTimes(RECORDS_PER_BATCH, () => link.data(block));
 }
 
 /** Sends the frames that `make` returns for one new stream of HTTP/2 after the other. */
@@ -45,14 +45,14 @@ export function streams(make: (stream: number) => Buffer): Flood {
   return (link, batch) => {
     // Stream 1 belongs to the stage.
     const first = 3 + 2 * batch * STREAMS_PER_BATCH;
-    return link.data(times(STREAMS_PER_BATCH, (index) => make(first + 2 * index)));
+    return link.data(concatTimes(STREAMS_PER_BATCH, (index) => make(first + 2 * index)));
   };
 }
 
 /** Repeats an encrypted record. */
 function records(type: number, content: Bytes): Flood {
   const count = content.length === MAX_RECORD_BYTES ? RECORDS_PER_BATCH : SMALL_RECORDS_PER_BATCH;
-  return (link) => times(count, () => link.record(type, content));
+  return (link) => concatTimes(count, () => link.record(type, content));
 }
 
 export const JUNK = raw('x');
@@ -60,23 +60,23 @@ export const ENCRYPTED_JUNK = data('x');
 export const EMPTY_LINES = data('\r\n');
 export const FIELDS = data('a:\r\n');
 export const CHUNKS = data('1\r\n \r\n');
-export const PINGS = data(frame(FRAME.ping, FLAG.none, 0, '12345678'));
+export const PINGS = data(frameBytes(FRAME.ping, FLAG.none, 0, '12345678'));
 
 /** The payload of RST_STREAM with the error code CANCEL. */
 export const CANCEL = [0, 0, 0, 8];
 
 /** Every type of frame, for a connection whose stream 1 is open. */
 export const ALL_FRAMES: Floods = {
-  'empty DATA': data(frame(FRAME.data, FLAG.none, 1)),
-  PRIORITY: data(frame(FRAME.priority, FLAG.none, 1, [0, 0, 0, 0, 1])),
-  RST_STREAM: data(frame(FRAME.reset, FLAG.none, 1, CANCEL)),
-  SETTINGS: data(frame(FRAME.settings, FLAG.none, 0)),
-  'SETTINGS acks': data(frame(FRAME.settings, FLAG.ack, 0)),
+  'empty DATA': data(frameBytes(FRAME.data, FLAG.none, 1)),
+  PRIORITY: data(frameBytes(FRAME.priority, FLAG.none, 1, [0, 0, 0, 0, 1])),
+  RST_STREAM: data(frameBytes(FRAME.reset, FLAG.none, 1, CANCEL)),
+  SETTINGS: data(frameBytes(FRAME.settings, FLAG.none, 0)),
+  'SETTINGS acks': data(frameBytes(FRAME.settings, FLAG.ack, 0)),
   PING: PINGS,
-  'PING acks': data(frame(FRAME.ping, FLAG.ack, 0, '12345678')),
-  GOAWAY: data(frame(FRAME.goAway, FLAG.none, 0, [0, 0, 0, 1, 0, 0, 0, 0])),
-  WINDOW_UPDATE: data(frame(FRAME.windowUpdate, FLAG.none, 0, [0, 0, 0, 1])),
-  'unknown frames': data(frame(FRAME.unknown, FLAG.none, 0)),
+  'PING acks': data(frameBytes(FRAME.ping, FLAG.ack, 0, '12345678')),
+  GOAWAY: data(frameBytes(FRAME.goAway, FLAG.none, 0, [0, 0, 0, 1, 0, 0, 0, 0])),
+  WINDOW_UPDATE: data(frameBytes(FRAME.windowUpdate, FLAG.none, 0, [0, 0, 0, 1])),
+  'unknown frames': data(frameBytes(FRAME.unknown, FLAG.none, 0)),
 };
 
 /** Two alerts of TLS with the level "warning". */
@@ -112,7 +112,7 @@ export function allRecords(version: TlsVersion): Floods {
   return {
     ...floods,
     'cipher changes': PLAIN_CIPHER_CHANGES,
-    'key updates': (link) => times(SMALL_RECORDS_PER_BATCH, () => link.keyUpdate()),
+    'key updates': (link) => concatTimes(SMALL_RECORDS_PER_BATCH, () => link.keyUpdate()),
   };
 }
 

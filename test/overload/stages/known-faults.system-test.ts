@@ -8,7 +8,7 @@ import { withoutLinux, withoutSecondLoopback } from '../../support/machine/machi
 import { heldSockets } from '../../support/machine/proc.ts';
 import { expectCleanBreakOff } from './break-off.ts';
 import { expectRelease } from './dead-connections.ts';
-import { Fixture } from './fixture.ts';
+import { StageFixture } from './fixture.ts';
 import type { Bounds } from './flood-target.ts';
 import { FloodTarget, Sender } from './flood-target.ts';
 import type { Cell } from './sockets.ts';
@@ -117,7 +117,7 @@ describe('floods of a program without the secret of the peers', { skip }, () => 
 });
 
 it('releases admin connections that have timed out', { skip }, async () => {
-  await using fixture = await Fixture.start('plain');
+  await using fixture = await StageFixture.start('plain');
   await expectRelease(
     fixture,
     TIMEOUTS.map((name) => cellNamed(DEAD_CELLS, name)),
@@ -135,13 +135,13 @@ for (const stage of CUT_OFF_STAGES) {
 
     it('if the upstream breaks off', async () => {
       const cell = cellNamed(BREAK_OFF_CELLS, `${stage} / the upstream breaks off`);
-      await using fixture = await Fixture.start(cell.socket.setup);
+      await using fixture = await StageFixture.start(cell.socket.setup);
       await expectCleanBreakOff(fixture, cell);
     });
 
     it('after a timeout', async () => {
       const cell = cellNamed(DEAD_CELLS, `${stage} / silence`);
-      await using fixture = await Fixture.start(cell.socket.setup, '3s');
+      await using fixture = await StageFixture.start(cell.socket.setup, '3s');
       await expectRelease(fixture, [cell]);
     });
   });
@@ -149,7 +149,7 @@ for (const stage of CUT_OFF_STAGES) {
 
 // Sluice would close every flood whose records are wrongly encrypted, and the tests would pass.
 it('serves an honest client that writes its records as the floods do', { skip }, async () => {
-  await using fixture = await Fixture.start('TLS');
+  await using fixture = await StageFixture.start('TLS');
 
   for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
     const link = await fixture.dial('proxy');

@@ -2,7 +2,7 @@
 
 import { descriptorOf, filesOf } from '../../support/machine/proc.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { Fixture } from './fixture.ts';
+import type { StageFixture } from './fixture.ts';
 import type { FloodCell } from './sockets.ts';
 import { enter } from './sockets.ts';
 
@@ -13,7 +13,7 @@ const LAST_BYTES = 20_000;
  * Brings a link into the stage of a cell, and sends the start of the flood together with a reset.
  * Rejects unless Sluice closes its socket, and keeps running.
  */
-export async function expectCleanReset(fixture: Fixture, cell: FloodCell): Promise<void> {
+export async function expectCleanReset(fixture: StageFixture, cell: FloodCell): Promise<void> {
   const link = await enter(fixture, cell);
   await fixture.catchUp();
   // After the reset, the kernel no longer lists the socket under its addresses.

@@ -4,7 +4,7 @@
  */
 
 import type { Link } from '../../support/clients/hostile-link.ts';
-import type { Fixture, Setup } from './fixture.ts';
+import type { Setup, StageFixture } from './fixture.ts';
 import type { Flood } from './floods.ts';
 import { JUNK } from './floods.ts';
 import type { Stage } from './stages.ts';
@@ -32,7 +32,7 @@ import {
 export interface SocketRow {
   readonly name: string;
   readonly setup: Setup;
-  readonly connect: (fixture: Fixture) => Promise<Link>;
+  readonly connect: (fixture: StageFixture) => Promise<Link>;
   readonly stages: readonly Stage[];
   /**
    * Whether the other end may take Sluice's CPU time. The operator chooses upstreams and Redis,
@@ -243,7 +243,7 @@ export const BREAK_OFF_CELLS: readonly Cell[] = STAGES.filter(
 });
 
 /** Returns a new link in the stage of a cell. */
-export async function enter(fixture: Fixture, { socket, stage }: Cell): Promise<Link> {
+export async function enter(fixture: StageFixture, { socket, stage }: Cell): Promise<Link> {
   const link = await socket.connect(fixture);
   for (const step of stage.steps) await step(link, fixture);
   return link;

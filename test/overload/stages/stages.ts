@@ -7,17 +7,17 @@ import {
   bytes,
   FLAG,
   FRAME,
-  frame,
+  frameBytes,
   HANDSHAKE,
-  headerBlock,
   http10Head,
   plainRecord,
   RECORD,
   requestHead,
+  staticHeaderBlock,
 } from '../../support/inputs/wire.ts';
 import { heldSockets } from '../../support/machine/proc.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { Fixture } from './fixture.ts';
+import type { StageFixture } from './fixture.ts';
 import type { Floods } from './floods.ts';
 import {
   ALL_FRAMES,
@@ -33,7 +33,7 @@ import {
   streams,
 } from './floods.ts';
 
-type Step = (link: Link, fixture: Fixture) => Promise<unknown>;
+type Step = (link: Link, fixture: StageFixture) => Promise<unknown>;
 
 export interface Stage {
   readonly name: string;
@@ -223,9 +223,9 @@ function leaveResponseUnread(request: string): Step {
 }
 
 export const H2_PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
-const SETTINGS_ACK = frame(FRAME.settings, FLAG.ack, 0);
+const SETTINGS_ACK = frameBytes(FRAME.settings, FLAG.ack, 0);
 export const WHOLE_MESSAGE = FLAG.endHeaders | FLAG.endStream;
-const ONE_BYTE_OF_DATA = data(frame(FRAME.data, FLAG.none, 1, ' '));
+const ONE_BYTE_OF_DATA = data(frameBytes(FRAME.data, FLAG.none, 1, ' '));
 
 /**
  * Returns the stages of a client of HTTP/2. With `mayStreamIdle`, the listener has no timeout for
@@ -233,14 +233,14 @@ const ONE_BYTE_OF_DATA = data(frame(FRAME.data, FLAG.none, 1, ' '));
  */
 export function http2({ get, post }: Paths, { mayStreamIdle = false } = {}): Stage[] {
   const preface = exchangePrefaces();
-  const upload = frame(FRAME.headers, FLAG.endHeaders, 1, headerBlock('POST', post));
+  const upload = frameBytes(FRAME.headers, FLAG.endHeaders, 1, staticHeaderBlock('POST', post));
   const request = (stream: number): Buffer =>
-    frame(FRAME.headers, WHOLE_MESSAGE, stream, headerBlock('GET', get));
+    frameBytes(FRAME.headers, WHOLE_MESSAGE, stream, staticHeaderBlock('GET', get));
   const requests = streams(request);
   const resets = streams((stream) =>
-    bytes(request(stream), frame(FRAME.reset, FLAG.none, stream, CANCEL)),
+    bytes(request(stream), frameBytes(FRAME.reset, FLAG.none, stream, CANCEL)),
   );
-  const invalidFrame = frame(FRAME.data, FLAG.none, 0, 'x');
+  const invalidFrame = frameBytes(FRAME.data, FLAG.none, 0, 'x');
   return [
     {
       name: 'h2 after the preface',
@@ -250,8 +250,11 @@ export function http2({ get, post }: Paths, { mayStreamIdle = false } = {}): Sta
     },
     {
       name: 'h2 in a header',
-      steps: [...preface, say(frame(FRAME.headers, FLAG.none, 1, headerBlock('GET', get)))],
-      floods: { CONTINUATION: data(frame(FRAME.continuation, FLAG.none, 1)) },
+      steps: [
+        ...preface,
+        say(frameBytes(FRAME.headers, FLAG.none, 1, staticHeaderBlock('GET', get))),
+      ],
+      floods: { CONTINUATION: data(frameBytes(FRAME.continuation, FLAG.none, 1)) },
     },
     {
       name: 'h2 in a body',
@@ -261,7 +264,7 @@ export function http2({ get, post }: Paths, { mayStreamIdle = false } = {}): Sta
     },
     {
       name: 'h2 after a GOAWAY of the client',
-      steps: [...preface, say(upload, frame(FRAME.goAway, FLAG.none, 0, Buffer.alloc(8)))],
+      steps: [...preface, say(upload, frameBytes(FRAME.goAway, FLAG.none, 0, Buffer.alloc(8)))],
       floods: { PING: PINGS, requests },
       mayIdle: mayStreamIdle,
     },
@@ -275,7 +278,7 @@ export function http2({ get, post }: Paths, { mayStreamIdle = false } = {}): Sta
 
 /** Returns the stages of a client of HTTP/2 whose request goes to an upstream. */
 export function forwardedHttp2(): Stage[] {
-  const request = frame(FRAME.headers, WHOLE_MESSAGE, 1, headerBlock('GET', '/stream'));
+  const request = frameBytes(FRAME.headers, WHOLE_MESSAGE, 1, staticHeaderBlock('GET', '/stream'));
   return [
     {
       name: 'h2 in a response',
@@ -293,8 +296,8 @@ function exchangePrefaces(): Step[] {
   return [
     say(
       H2_PREFACE,
-      frame(FRAME.settings, FLAG.none, 0, [...initialWindowSize, ...wide]),
-      frame(FRAME.windowUpdate, FLAG.none, 0, wide),
+      frameBytes(FRAME.settings, FLAG.none, 0, [...initialWindowSize, ...wide]),
+      frameBytes(FRAME.windowUpdate, FLAG.none, 0, wide),
     ),
     expect(SETTINGS_ACK),
     say(SETTINGS_ACK),
@@ -402,7 +405,7 @@ export const HTTP1_UPSTREAM: readonly Stage[] = [
 
 const H2_REQUEST = [
   expect(H2_PREFACE),
-  say(frame(FRAME.settings, FLAG.none, 0), SETTINGS_ACK),
+  say(frameBytes(FRAME.settings, FLAG.none, 0), SETTINGS_ACK),
   expect([FRAME.headers, WHOLE_MESSAGE, 0, 0, 0, 1]),
 ];
 /** Two header blocks in HPACK. */
@@ -414,18 +417,18 @@ export const HTTP2_UPSTREAM: readonly Stage[] = [
   {
     name: 'h2 before a response',
     steps: H2_REQUEST,
-    floods: { '103 Early Hints': data(frame(FRAME.headers, FLAG.endHeaders, 1, STATUS_103)) },
+    floods: { '103 Early Hints': data(frameBytes(FRAME.headers, FLAG.endHeaders, 1, STATUS_103)) },
     mayIdle: true,
   },
   {
     name: 'h2 in a response',
-    steps: [...H2_REQUEST, say(frame(FRAME.headers, FLAG.endHeaders, 1, STATUS_200))],
+    steps: [...H2_REQUEST, say(frameBytes(FRAME.headers, FLAG.endHeaders, 1, STATUS_200))],
     floods: { DATA: ONE_BYTE_OF_DATA, ...ALL_FRAMES },
     mayIdle: true,
   },
   {
     name: 'h2 in the pool',
-    steps: [...H2_REQUEST, say(frame(FRAME.headers, WHOLE_MESSAGE, 1, STATUS_200))],
+    steps: [...H2_REQUEST, say(frameBytes(FRAME.headers, WHOLE_MESSAGE, 1, STATUS_200))],
     floods: { PING: PINGS },
     mayIdle: true,
   },
@@ -441,7 +444,7 @@ export const REDIS: readonly Stage[] = [
 /** Sluice has logged in when it has sent no further command for this time. */
 const LOGIN_PAUSE_MS = 100;
 
-async function relayLogin(link: Link, fixture: Fixture): Promise<void> {
+async function relayLogin(link: Link, fixture: StageFixture): Promise<void> {
   await link.expect('\r\n');
   const redis = fixture.relayToRedis(link);
   let commands: string;

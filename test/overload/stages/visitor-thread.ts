@@ -4,7 +4,7 @@ import { connect as connectTls } from 'node:tls';
 import { parentPort, workerData } from 'node:worker_threads';
 import { requestHead } from '../../support/inputs/wire.ts';
 import { cpuMs } from '../../support/machine/proc.ts';
-import type { Visit, VisitorOptions } from './visitor.ts';
+import type { MeasuredVisit, VisitorOptions } from './visitor.ts';
 
 const PAUSE_MS = 4;
 
@@ -29,7 +29,7 @@ socket.on('data', (response) => {
     socket.destroy();
     return;
   }
-  const visit: Visit = { stallMs: cpuMs(pid) - cpuMsAtRequest };
+  const visit: MeasuredVisit = { stallMs: cpuMs(pid) - cpuMsAtRequest };
   parentPort?.postMessage(visit);
   setTimeout(ask, PAUSE_MS);
 });

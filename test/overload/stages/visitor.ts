@@ -6,7 +6,7 @@
 import { Worker } from 'node:worker_threads';
 import type { Identity } from '../../support/clients/hostile-link.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import type { Fixture } from './fixture.ts';
+import type { StageFixture } from './fixture.ts';
 
 export interface VisitorOptions {
   readonly pid: number;
@@ -17,18 +17,18 @@ export interface VisitorOptions {
   readonly identity: Identity | undefined;
 }
 
-export interface Visit {
+export interface MeasuredVisit {
   /** The CPU time that Sluice has used between the request and its response. */
   readonly stallMs: number;
 }
 
 export class Visitor implements AsyncDisposable {
-  readonly visits: Visit[] = [];
+  readonly visits: MeasuredVisit[] = [];
   /** This is false once Sluice has refused a request or closed the connection. */
   isServed = true;
   readonly #thread: Worker;
 
-  constructor({ pid, ports, proxyPath, hasTls, identity }: Fixture) {
+  constructor({ pid, ports, proxyPath, hasTls, identity }: StageFixture) {
     const workerData: VisitorOptions = {
       pid,
       port: ports.proxy,
@@ -39,7 +39,7 @@ export class Visitor implements AsyncDisposable {
       workerData,
       execArgv: [],
     });
-    this.#thread.on('message', (visit: Visit) => this.visits.push(visit));
+    this.#thread.on('message', (visit: MeasuredVisit) => this.visits.push(visit));
     this.#thread.on('exit', () => {
       this.isServed = false;
     });

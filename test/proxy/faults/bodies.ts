@@ -34,7 +34,7 @@ function bytesOf({ offset, size }: Body): Buffer {
 }
 
 /** Writes the body with backpressure, and leaves `output` open. */
-export async function send(output: Writable, body: Body): Promise<void> {
+export async function writeBody(output: Writable, body: Body): Promise<void> {
   const bytes = bytesOf(body);
   const step = Math.ceil(body.size / body.writes);
   for (let sent = 0; sent < body.size; sent += step) {

@@ -1,7 +1,7 @@
 /** Compares what has happened to each request with the faults that were injected. */
 
-import type { Fixture } from './fixture.ts';
-import type { Fault } from './preload.ts';
+import type { FaultFixture } from './fixture.ts';
+import type { ThrownFault } from './preload.ts';
 import type { Visit } from './traffic.ts';
 import type { Arrival } from './upstream.ts';
 
@@ -9,11 +9,11 @@ import type { Arrival } from './upstream.ts';
 const FAILURE_STATUSES: ReadonlySet<number> = new Set([500, 502, 504]);
 
 export class Checker {
-  readonly #fixture: Fixture;
+  readonly #fixture: FaultFixture;
   readonly #visits: readonly Visit[];
-  readonly #faults: readonly Fault[];
+  readonly #faults: readonly ThrownFault[];
 
-  constructor(fixture: Fixture, visits: readonly Visit[], faults: readonly Fault[]) {
+  constructor(fixture: FaultFixture, visits: readonly Visit[], faults: readonly ThrownFault[]) {
     this.#fixture = fixture;
     this.#visits = visits;
     this.#faults = faults;
@@ -71,7 +71,7 @@ export class Checker {
     const failed = this.#visits.filter(
       (visit) => visit.expected !== 'failure' && !isCorrect(visit),
     );
-    const spent = new Set<Fault>();
+    const spent = new Set<ThrownFault>();
     return failed
       .toSorted((a, b) => a.endedAt - b.endedAt)
       .filter((visit) => this.#faultsOn(visit).length === 0)
@@ -83,7 +83,7 @@ export class Checker {
    * HTTP/1.1 can only abort a response by closing the connection, so pipelined requests also share
    * the faults on each other's upstream connections.
    */
-  #faultsOn(visit: Visit): Fault[] {
+  #faultsOn(visit: Visit): ThrownFault[] {
     const isPipelined = visit.client === 'pipelining';
     const group = isPipelined ? this.#visits.filter(({ link }) => link === visit.link) : [visit];
     const arrivals = group.flatMap((each) => this.#arrivalsOf(each));
@@ -102,7 +102,7 @@ export class Checker {
    * meant for. Any fault on a connection to that upstream can then explain its failure. With
    * HTTP/1.1, a fault explains only one failure, and is added to `spent`.
    */
-  #wasLostOnTheWay(visit: Visit, spent: Set<Fault>): boolean {
+  #wasLostOnTheWay(visit: Visit, spent: Set<ThrownFault>): boolean {
     const { route, startedAt, endedAt } = visit;
     if (route === undefined || this.#arrivalsOf(visit).length > 0) return false;
 

@@ -15,7 +15,7 @@ export interface Request {
   readonly isChunked?: boolean;
 }
 
-export interface Reply {
+export interface ObservedReply {
   /** The status is 0 if no complete header has arrived. */
   readonly status: number;
   readonly body: string;
@@ -23,7 +23,7 @@ export interface Reply {
   readonly end: 'complete' | 'broken' | 'unknown';
 }
 
-export const NO_REPLY: Reply = { status: 0, body: '', end: 'broken' };
+export const NO_REPLY: ObservedReply = { status: 0, body: '', end: 'broken' };
 
 /** Formats a request of HTTP/1.x. Each of the additional `fields` ends with CRLF. */
 export function http1Text(request: Request, version = '1.1', fields = ''): string {
@@ -54,7 +54,7 @@ export class Http1Reader {
     });
   }
 
-  async reply(): Promise<Reply> {
+  async reply(): Promise<ObservedReply> {
     const head = await this.#readUntil('\r\n\r\n');
     if (head === undefined) return NO_REPLY;
 
@@ -67,7 +67,7 @@ export class Http1Reader {
     return { status, body, end: body.length === Number(length) ? 'complete' : 'broken' };
   }
 
-  async #readChunks(status: number): Promise<Reply> {
+  async #readChunks(status: number): Promise<ObservedReply> {
     let body = '';
     for (;;) {
       const sizeLine = await this.#readUntil('\r\n');
@@ -125,7 +125,10 @@ export async function decrypted(secure: TLSSocket): Promise<Socket> {
 }
 
 /** Sends one request on an HTTP/2 connection. */
-export async function http2Reply(session: ClientHttp2Session, request: Request): Promise<Reply> {
+export async function http2Reply(
+  session: ClientHttp2Session,
+  request: Request,
+): Promise<ObservedReply> {
   if (session.closed || session.destroyed) return NO_REPLY;
 
   const { method, path, body: upload, isChunked } = request;
@@ -164,7 +167,7 @@ export async function webSocketReply(
   socket: Socket,
   path: string,
   message: string,
-): Promise<Reply> {
+): Promise<ObservedReply> {
   await handshakeEnded(socket);
   if (socket.destroyed) return NO_REPLY;
 

@@ -2,10 +2,10 @@
 import type { Server } from 'node:net';
 
 /** Where a server listens: a port of 127.0.0.1, or the path of a Unix socket. */
-export type Endpoint = number | string;
+export type ListenAddress = number | string;
 
 /** Returns the endpoint of a server that is listening. */
-export function endpointOf(server: Server): Endpoint {
+export function endpointOf(server: Server): ListenAddress {
   const address = server.address();
   return typeof address === 'string' ? address : (address?.port ?? 0);
 }
@@ -21,7 +21,7 @@ export class ConnectionNames {
   readonly #counts = new Map<string, number>();
 
   /** Call this once for each connection. `clientPort` is ignored for a Unix socket. */
-  next(endpoint: Endpoint, clientPort: number | undefined): string {
+  next(endpoint: ListenAddress, clientPort: number | undefined): string {
     if (typeof endpoint === 'number') return `${endpoint} from port ${clientPort}`;
 
     const count = (this.#counts.get(endpoint) ?? 0) + 1;

@@ -16,20 +16,20 @@ import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
-import type { Endpoint } from './connection-names.ts';
+import type { ListenAddress } from './connection-names.ts';
 import { ConnectionNames, machineTime } from './connection-names.ts';
 import type { Command, Report } from './preload.ts';
-import { Upstream } from './upstream.ts';
+import { RecordingUpstream } from './upstream.ts';
 
 /** How clients reach Sluice, and how Sluice reaches its upstreams. */
 export type Transport = 'TCP' | 'TLS' | 'Unix sockets';
 export type Listener = 'proxy' | 'forward auth' | 'admin';
 
 /** The first segment of a path, which selects a route of {@link tightConfigOf}. */
-export type Route = 'http1' | 'http2' | 'permits' | 'paced' | 'roomy' | 'impatient';
+export type RouteName = 'http1' | 'http2' | 'permits' | 'paced' | 'roomy' | 'impatient';
 
 /** A connection of a client to Sluice. */
-export interface Link {
+export interface ClientLink {
   readonly name: string;
   readonly socket: Socket;
   readonly openedAt: number;
@@ -51,12 +51,12 @@ interface Parts {
   readonly transport: Transport;
   readonly dir: string;
   readonly certificates: Certificates | undefined;
-  readonly upstreams: Readonly<Record<'http1' | 'http2' | 'roomy', Upstream>>;
+  readonly upstreams: Readonly<Record<'http1' | 'http2' | 'roomy', RecordingUpstream>>;
   readonly forwardAuthPort: number;
   readonly loggedBugs: string[];
 }
 
-export class Fixture implements AsyncDisposable {
+export class FaultFixture implements AsyncDisposable {
   readonly gateway: Gateway;
   readonly #parts: Parts;
   readonly #resources: AsyncDisposableStack;
@@ -69,8 +69,8 @@ export class Fixture implements AsyncDisposable {
   }
 
   /** Starts Sluice with the preloaded module, and with limits that a test reaches quickly. */
-  static withFaults(transport: Transport, seed: number): Promise<Fixture> {
-    return Fixture.#start(transport, (parts) => ({
+  static withFaults(transport: Transport, seed: number): Promise<FaultFixture> {
+    return FaultFixture.#start(transport, (parts) => ({
       config: tightConfigOf(parts),
       // The preloaded module recognizes the code of Sluice by the names of its files.
       program: FROM_SOURCES,
@@ -88,14 +88,14 @@ export class Fixture implements AsyncDisposable {
   }
 
   /** Starts Sluice as users run it: without faults, and with the defaults of its defenses. */
-  static ordinary(transport: Transport): Promise<Fixture> {
-    return Fixture.#start(transport, (parts) => ({ config: ordinaryConfigOf(parts) }));
+  static ordinary(transport: Transport): Promise<FaultFixture> {
+    return FaultFixture.#start(transport, (parts) => ({ config: ordinaryConfigOf(parts) }));
   }
 
   static async #start(
     transport: Transport,
     optionsOf: (parts: Parts) => ChildProcessOptions,
-  ): Promise<Fixture> {
+  ): Promise<FaultFixture> {
     await using resources = new AsyncDisposableStack();
     const dir = temporaryFolder('faults');
     const certificates = transport === 'TLS' ? await createCertificates() : undefined;
@@ -103,7 +103,7 @@ export class Fixture implements AsyncDisposable {
 
     const startRecorder = (name: string, protocol: 'http/1.1' | 'h2') =>
       resources
-        .use(new Upstream(protocol, certificates))
+        .use(new RecordingUpstream(protocol, certificates))
         .listen(transport === 'Unix sockets' ? join(dir, name) : undefined);
     const upstreams = {
       http1: await startRecorder('http1', 'http/1.1'),
@@ -122,7 +122,7 @@ export class Fixture implements AsyncDisposable {
     });
     resources.use(gateway);
     resources.defer(() => gateway.kill9());
-    return new Fixture(gateway, parts, resources.move());
+    return new FaultFixture(gateway, parts, resources.move());
   }
 
   get upstreams(): Parts['upstreams'] {
@@ -134,7 +134,7 @@ export class Fixture implements AsyncDisposable {
     return this.#parts.loggedBugs;
   }
 
-  upstreamOf(route: Route): Upstream {
+  upstreamOf(route: RouteName): RecordingUpstream {
     if (route === 'http2') return this.upstreams.http2;
     return route === 'roomy' || route === 'impatient' ? this.upstreams.roomy : this.upstreams.http1;
   }
@@ -174,7 +174,7 @@ export class Fixture implements AsyncDisposable {
   }
 
   /** Opens a connection, and sends nothing. */
-  async connect(listener: Listener): Promise<Link> {
+  async connect(listener: Listener): Promise<ClientLink> {
     const endpoint = this.#endpointOf(listener);
     const openedAt = machineTime();
     const isUnix = typeof endpoint === 'string';
@@ -189,7 +189,10 @@ export class Fixture implements AsyncDisposable {
    * Opens a connection to the proxy. A laptop has only one loopback address, so the PROXY protocol
    * tells Sluice the address of the client.
    */
-  async connectFrom(address: string, protocol: 'http/1.1' | 'h2' = 'http/1.1'): Promise<Link> {
+  async connectFrom(
+    address: string,
+    protocol: 'http/1.1' | 'h2' = 'http/1.1',
+  ): Promise<ClientLink> {
     const link = await this.connect('proxy');
     const { socket } = link;
     const header = `PROXY TCP4 ${address} 192.0.2.1 50000 443\r\n`;
@@ -204,7 +207,7 @@ export class Fixture implements AsyncDisposable {
     return this.#resources.disposeAsync();
   }
 
-  #endpointOf(listener: Listener): Endpoint {
+  #endpointOf(listener: Listener): ListenAddress {
     const { transport, dir, forwardAuthPort } = this.#parts;
     if (listener === 'admin') return this.gateway.adminPort;
     if (listener === 'forward auth') return forwardAuthPort;
@@ -222,7 +225,11 @@ function listenersOf({ transport, dir, certificates }: Parts): object {
   };
 }
 
-function upstreamConfigOf({ certificates }: Parts, { url }: Upstream, settings: object): object {
+function upstreamConfigOf(
+  { certificates }: Parts,
+  { url }: RecordingUpstream,
+  settings: object,
+): object {
   return {
     servers: [url],
     connectTimeout: LONG,
@@ -231,7 +238,7 @@ function upstreamConfigOf({ certificates }: Parts, { url }: Upstream, settings: 
   };
 }
 
-function route(name: Route, upstream: string, ...limits: string[]): object {
+function route(name: RouteName, upstream: string, ...limits: string[]): object {
   return { match: { path: `/${name}/*` }, upstream, limits };
 }
 
@@ -253,7 +260,7 @@ function ordinaryConfigOf(parts: Parts): object {
 
 function tightConfigOf(parts: Parts): object {
   const { upstreams, forwardAuthPort } = parts;
-  const upstream = (server: Upstream, settings: object) =>
+  const upstream = (server: RecordingUpstream, settings: object) =>
     upstreamConfigOf(parts, server, settings);
   const healthCheck = { path: '/health', interval: '250ms', timeout: '10s' };
 

@@ -12,7 +12,7 @@ import { startHaproxy } from '../../support/servers/haproxy.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { handshakeEnded } from './clients.ts';
-import { Fixture } from './fixture.ts';
+import { FaultFixture } from './fixture.ts';
 import type { Client } from './honest-clients.ts';
 import { Http1Client, Http2Client } from './honest-clients.ts';
 import type { Kind, Transfer } from './transfers.ts';
@@ -54,7 +54,7 @@ export async function playHonestTraffic(
   seed: number,
   steps: number,
 ): Promise<string> {
-  await using fixture = await Fixture.ordinary(transport);
+  await using fixture = await FaultFixture.ordinary(transport);
   await using haproxy = await startHaproxyFor(fixture, transport);
   using clients = new DisposableStack();
   const visitors = await visitorsOf(fixture, haproxy);
@@ -74,7 +74,7 @@ export async function playHonestTraffic(
 }
 
 /** The header `X-Server` selects the protocol between HAProxy and Sluice. */
-function startHaproxyFor({ gateway }: Fixture, transport: HonestTransport): Promise<Haproxy> {
+function startHaproxyFor({ gateway }: FaultFixture, transport: HonestTransport): Promise<Haproxy> {
   const { port, adminPort } = gateway;
   const protocols =
     transport === 'TLS'
@@ -87,7 +87,7 @@ function startHaproxyFor({ gateway }: Fixture, transport: HonestTransport): Prom
   return startHaproxy(servers, PATIENCE_MS);
 }
 
-async function visitorsOf(fixture: Fixture, haproxy: Haproxy): Promise<Visitor[]> {
+async function visitorsOf(fixture: FaultFixture, haproxy: Haproxy): Promise<Visitor[]> {
   const visitors: Visitor[] = [];
   const add = (count: number, name: string, clientOf: () => Client, draw: Visitor['draw']) => {
     for (let index = 0; index < count; index++) visitors.push({ name, client: clientOf(), draw });
@@ -127,19 +127,19 @@ async function visitorsOf(fixture: Fixture, haproxy: Haproxy): Promise<Visitor[]
 }
 
 /** Returns the warnings and errors that Sluice has logged. */
-function complaintsOf({ gateway }: Fixture): string[] {
+function complaintsOf({ gateway }: FaultFixture): string[] {
   const lines = `${gateway.stdout()}\n${gateway.stderr()}`.split('\n');
   return lines.filter((line) => /"level":"(warn|error|fatal)"/.test(line));
 }
 
 class HonestTraffic {
-  readonly #fixture: Fixture;
+  readonly #fixture: FaultFixture;
   /** Each visitor has its own random numbers, so that its transfers do not depend on timing. */
   readonly #visitors: readonly (Visitor & { readonly random: Random })[];
   #transfers = 0;
   #bytes = 0;
 
-  constructor(fixture: Fixture, visitors: readonly Visitor[], seed: number) {
+  constructor(fixture: FaultFixture, visitors: readonly Visitor[], seed: number) {
     const seeds = seededRandom(seed);
     this.#fixture = fixture;
     this.#visitors = visitors.map((visitor) => ({

@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { eventually } from '../../support/time/eventually.ts';
 import { http1Text } from './clients.ts';
 import { machineTime } from './connection-names.ts';
-import type { Fixture, Route } from './fixture.ts';
+import type { FaultFixture, RouteName } from './fixture.ts';
 import { CAPACITY, HTTP1_CONNECTIONS, QUEUED_PERMITS } from './fixture.ts';
 
 const GAUGES = ['requests_in_flight', 'queue_length', 'upstream_unanswered_requests'];
 
 /** Call this when the faults have stopped, and all clients have closed their connections. */
-export async function assertNothingIsLeft(fixture: Fixture): Promise<void> {
+export async function assertNothingIsLeft(fixture: FaultFixture): Promise<void> {
   await assertIdle(fixture);
 
   // A permit, a slot or a counted connection that has leaked would be missing here.
@@ -23,7 +23,7 @@ export async function assertNothingIsLeft(fixture: Fixture): Promise<void> {
   }
 }
 
-async function assertIdle(fixture: Fixture): Promise<void> {
+async function assertIdle(fixture: FaultFixture): Promise<void> {
   const { upstreams } = fixture;
   const since = machineTime();
   await eventually('Sluice has closed its sockets', async () => {
@@ -44,7 +44,7 @@ async function assertIdle(fixture: Fixture): Promise<void> {
   await assertNoRequests(fixture);
 }
 
-async function assertNoRequests(fixture: Fixture): Promise<void> {
+async function assertNoRequests(fixture: FaultFixture): Promise<void> {
   await eventually('the upstreams have no open response', () =>
     Object.values(fixture.upstreams).every(({ openResponses }) => openResponses === 0),
   );
@@ -55,7 +55,11 @@ async function assertNoRequests(fixture: Fixture): Promise<void> {
 }
 
 /** Holds `count` event streams at the same time, each from another client. */
-async function assertServesAtOnce(fixture: Fixture, route: Route, count: number): Promise<void> {
+async function assertServesAtOnce(
+  fixture: FaultFixture,
+  route: RouteName,
+  count: number,
+): Promise<void> {
   const links = [];
   const statusLines: string[] = [];
   try {

@@ -12,19 +12,19 @@ import { createServer } from 'node:http';
 import { Server, Socket } from 'node:net';
 import { TLSSocket, Server as TlsServer } from 'node:tls';
 import { getCallSites } from 'node:util';
-import type { Endpoint } from './connection-names.ts';
+import type { ListenAddress } from './connection-names.ts';
 import { ConnectionNames, endpointOf, machineTime } from './connection-names.ts';
 
 /** A connection of Sluice to a client or to an upstream. */
 export interface Connection {
-  readonly endpoint: Endpoint;
+  readonly endpoint: ListenAddress;
   /** An outgoing TCP connection has no name until it is established. */
   name: string | undefined;
   readonly openedAt: number;
 }
 
 /** One exception that was thrown. Its time is a {@link machineTime}. */
-export interface Fault {
+export interface ThrownFault {
   readonly connection: Connection;
   readonly at: number;
   /** The method, and the frames of Sluice that have led to its call. */
@@ -33,7 +33,7 @@ export interface Fault {
 
 /** The reply to each command. */
 export interface Report {
-  readonly faults: readonly Fault[];
+  readonly faults: readonly ThrownFault[];
   /** The connections whose sockets Sluice has not closed. */
   readonly open: readonly Connection[];
 }
@@ -71,11 +71,11 @@ const HOUR_MS = 3_600_000;
 
 const connections = new WeakMap<Socket, Connection>();
 const open = new Map<Socket, Connection>();
-const faults = new Map<Connection, Fault>();
+const faults = new Map<Connection, ThrownFault>();
 const callsByStack = new Map<string, number>();
 let isInjecting = false;
 
-function track(socket: Socket, endpoint: Endpoint, name: string | undefined): Connection {
+function track(socket: Socket, endpoint: ListenAddress, name: string | undefined): Connection {
   const connection = { endpoint, name, openedAt: machineTime() };
   connections.set(socket, connection);
   open.set(socket, connection);

@@ -22,7 +22,7 @@ import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { Checker } from './checker.ts';
 import { machineTime } from './connection-names.ts';
 import type { Transport } from './fixture.ts';
-import { Fixture } from './fixture.ts';
+import { FaultFixture } from './fixture.ts';
 import { assertNothingIsLeft } from './leftovers.ts';
 import type { Visit } from './traffic.ts';
 import { Traffic } from './traffic.ts';
@@ -34,7 +34,7 @@ describe('an exception in a call on a socket', () => {
   for (const seed of randomSeeds(10)) {
     for (const transport of TRANSPORTS) {
       it(`costs only that connection, with ${transport} and seed ${seed}`, async (t) => {
-        await using fixture = await Fixture.withFaults(transport, seed);
+        await using fixture = await FaultFixture.withFaults(transport, seed);
         const traffic = new Traffic(fixture, seed);
         try {
           t.diagnostic(await serveMixedTraffic(fixture, traffic));
@@ -57,7 +57,7 @@ describe('an exception in a call on a socket', () => {
 });
 
 /** Checks each request of the mixed traffic, and returns a summary. */
-async function serveMixedTraffic(fixture: Fixture, traffic: Traffic): Promise<string> {
+async function serveMixedTraffic(fixture: FaultFixture, traffic: Traffic): Promise<string> {
   const { visits } = traffic;
   await fixture.command('start');
   await failOnHang(fixture, visits, traffic.runMixed());
@@ -75,7 +75,7 @@ async function serveMixedTraffic(fixture: Fixture, traffic: Traffic): Promise<st
 }
 
 /** Waits for the end of the traffic, unless a single request exceeds the patience of the test. */
-async function failOnHang(fixture: Fixture, visits: readonly Visit[], traffic: Promise<void>) {
+async function failOnHang(fixture: FaultFixture, visits: readonly Visit[], traffic: Promise<void>) {
   const ended = traffic.then(() => true);
   while (!(await Promise.race([ended, sleep(500, false)]))) {
     const oldest = visits.find(({ reply }) => reply === undefined);
@@ -87,7 +87,7 @@ async function failOnHang(fixture: Fixture, visits: readonly Visit[], traffic: P
 }
 
 /** Each fault is counted. The log has stacks, and no bug that results from a fault. */
-async function assertFaultsAreReported(fixture: Fixture): Promise<void> {
+async function assertFaultsAreReported(fixture: FaultFixture): Promise<void> {
   const { faults } = await fixture.command('report');
   assert.equal(await fixture.metric(/^sluice_internal_errors_total/), faults.length);
 
@@ -97,7 +97,7 @@ async function assertFaultsAreReported(fixture: Fixture): Promise<void> {
 }
 
 /** Lets the timeouts of silent clients expire while calls throw. Sluice must close all of them. */
-async function expireSilentClients(fixture: Fixture, traffic: Traffic): Promise<void> {
+async function expireSilentClients(fixture: FaultFixture, traffic: Traffic): Promise<void> {
   const links = await traffic.fallSilent();
   for (const { socket } of links) socket.resume();
 

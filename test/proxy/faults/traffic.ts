@@ -4,7 +4,7 @@ import { connect as connectHttp2 } from 'node:http2';
 import { TLSSocket } from 'node:tls';
 import type { Random } from '../../../src/base/random.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import type { Reply, Request } from './clients.ts';
+import type { ObservedReply, Request } from './clients.ts';
 import {
   closed,
   decrypted,
@@ -14,7 +14,7 @@ import {
   webSocketReply,
 } from './clients.ts';
 import { machineTime } from './connection-names.ts';
-import type { Fixture, Link, Route } from './fixture.ts';
+import type { ClientLink, FaultFixture, RouteName } from './fixture.ts';
 import type { Action } from './upstream.ts';
 import { contentOf } from './upstream.ts';
 
@@ -22,7 +22,7 @@ import { contentOf } from './upstream.ts';
 interface Plan extends Request {
   readonly id: string;
   /** A request that Sluice answers by itself has no route. */
-  readonly route: Route | undefined;
+  readonly route: RouteName | undefined;
   /** `failure` means that the upstream misbehaves. Without `body`, only the status is checked. */
   readonly expected: { readonly status: number; readonly body?: string } | 'failure';
 }
@@ -30,10 +30,10 @@ interface Plan extends Request {
 /** The record of one request. Its times are those of {@link machineTime}. */
 export interface Visit extends Plan {
   readonly client: string;
-  readonly link: Link;
+  readonly link: ClientLink;
   readonly startedAt: number;
   endedAt: number;
-  reply: Reply | undefined;
+  reply: ObservedReply | undefined;
 }
 
 const VISITORS = 6;
@@ -45,18 +45,26 @@ const MIN_EVICTIONS = 3;
 const MAX_HOARDED_CONNECTIONS = 100;
 const SILENT_CLIENTS_PER_STAGE = 4;
 
-const ROUTES: readonly Route[] = ['http1', 'http1', 'http2', 'http2', 'permits', 'paced', 'roomy'];
+const ROUTES: readonly RouteName[] = [
+  'http1',
+  'http1',
+  'http2',
+  'http2',
+  'permits',
+  'paced',
+  'roomy',
+];
 const ACTIONS: readonly Action[] = ['small', 'small', 'large', 'stream', 'echo', 'echo'];
 const FORWARDED_FIELDS =
   'X-Forwarded-Method: GET\r\nX-Forwarded-Host: localhost\r\nX-Forwarded-For: 192.0.2.2\r\n';
 
 export class Traffic {
   readonly visits: Visit[] = [];
-  readonly #fixture: Fixture;
+  readonly #fixture: FaultFixture;
   readonly #random: Random;
   #lastId = 0;
 
-  constructor(fixture: Fixture, seed: number) {
+  constructor(fixture: FaultFixture, seed: number) {
     this.#fixture = fixture;
     this.#random = seededRandom(seed);
   }
@@ -70,7 +78,7 @@ export class Traffic {
   }
 
   /** Brings connections into each stage that has a timeout, and returns them. */
-  async fallSilent(): Promise<readonly Link[]> {
+  async fallSilent(): Promise<readonly ClientLink[]> {
     const fixture = this.#fixture;
     const upload = http1Text({ method: 'POST', path: '/roomy/echo/silent', body: 'complete' });
     const upgrade =
@@ -85,7 +93,7 @@ export class Traffic {
       http1Text({ method: 'GET', path: '/roomy/websocket/silent' }, '1.1', upgrade),
     ];
 
-    const links: Link[] = [];
+    const links: ClientLink[] = [];
     for (let index = 0; index < SILENT_CLIENTS_PER_STAGE; index++) {
       const address = `10.0.3.${index}`;
       links.push(await fixture.connect('proxy'), await fixture.connectFrom(address));
@@ -164,7 +172,7 @@ export class Traffic {
 
   /** Asks for a response that runs into a timeout, or that the upstream breaks off. */
   async #meetBadUpstream(address: string): Promise<void> {
-    const [route, action] = this.#pick<[Route, Action]>([
+    const [route, action] = this.#pick<[RouteName, Action]>([
       ['impatient', 'hang'],
       ['impatient', 'hold'],
       ['http1', 'break'],
@@ -205,7 +213,7 @@ export class Traffic {
 
   /** Keeps its connections open, so that each new one replaces an idle one. */
   async #hoardConnections(): Promise<void> {
-    const links: Link[] = [];
+    const links: ClientLink[] = [];
     while (await this.#keepsHoarding(links, 'client_limit')) {
       const link = await this.#fixture.connectFrom('10.0.1.1');
       links.push(link);
@@ -219,7 +227,7 @@ export class Traffic {
     const body = 'x'.repeat(HOARDED_BYTES);
     const request = { method: 'POST', path: '/roomy/echo/hoarded', body, isChunked: true } as const;
     const unfinished = Buffer.from(http1Text(request).slice(0, -'0\r\n\r\n'.length));
-    const links: Link[] = [];
+    const links: ClientLink[] = [];
     while (await this.#keepsHoarding(links, 'memory')) {
       const link = await this.#fixture.connectFrom('10.0.2.1');
       const { socket } = link;
@@ -230,7 +238,7 @@ export class Traffic {
   }
 
   /** Faults close some hoarded connections, so only the metrics tell when there are enough. */
-  async #keepsHoarding(links: readonly Link[], reason: string): Promise<boolean> {
+  async #keepsHoarding(links: readonly ClientLink[], reason: string): Promise<boolean> {
     assert.ok(links.length < MAX_HOARDED_CONNECTIONS, `too few evictions for ${reason}`);
     if (links.length === 0 || links.length % 4 !== 0) return true;
 
@@ -242,7 +250,7 @@ export class Traffic {
   /** Sends each request after the previous response, until a request fails. */
   async #sendSequentially(
     client: string,
-    link: Link,
+    link: ClientLink,
     plans: readonly Plan[],
     version = '1.1',
     fields = '',
@@ -257,7 +265,7 @@ export class Traffic {
     }
   }
 
-  #begin(client: string, link: Link, plan: Plan): Visit {
+  #begin(client: string, link: ClientLink, plan: Plan): Visit {
     const times = { startedAt: machineTime(), endedAt: Infinity };
     const visit = { ...plan, ...times, client, link, reply: undefined };
     this.visits.push(visit);
@@ -272,7 +280,7 @@ export class Traffic {
     return this.#plan(this.#pick(ROUTES), this.#pick(actions));
   }
 
-  #plan(route: Route, action: Action): Plan {
+  #plan(route: RouteName, action: Action): Plan {
     const id = String(++this.#lastId);
     const common = { id, route, path: `/${route}/${action}/${id}` };
     if (action !== 'echo')
@@ -288,13 +296,13 @@ export class Traffic {
   }
 }
 
-function end(visit: Visit, reply: Reply): void {
+function end(visit: Visit, reply: ObservedReply): void {
   visit.reply = reply;
   visit.endedAt = machineTime();
 }
 
 /** Starts an HTTP/2 client on a connection, or returns undefined if it is already closed. */
-async function http2SessionOn(link: Link) {
+async function http2SessionOn(link: ClientLink) {
   const socket = link.socket instanceof TLSSocket ? await decrypted(link.socket) : link.socket;
   if (socket.destroyed) return undefined;
 

@@ -2,8 +2,8 @@
 import type { Readable, Writable } from 'node:stream';
 import type { Random } from '../../../src/base/random.ts';
 import type { Body } from './bodies.ts';
-import { MAX_BODY_BYTES, MAX_OFFSET, receive, send } from './bodies.ts';
-import type { Route } from './fixture.ts';
+import { MAX_BODY_BYTES, MAX_OFFSET, receive, writeBody } from './bodies.ts';
+import type { RouteName } from './fixture.ts';
 import type { Accepted } from './upstream.ts';
 
 export const REQUESTS = ['download', 'upload', 'event stream', 'both directions'] as const;
@@ -13,7 +13,7 @@ export type Kind = (typeof REQUESTS)[number] | (typeof TUNNELS)[number];
 
 export interface Transfer {
   readonly kind: Kind;
-  readonly route: Route;
+  readonly route: RouteName;
   readonly upload: Body;
   readonly download: Body;
 }
@@ -42,7 +42,7 @@ export function isTunnel(kind: Kind): boolean {
 
 export function drawTransfer(random: Random, kind: Kind): Transfer {
   // An upstream with HTTP/2 cannot accept a tunnel.
-  const route = pick<Route>(random, isTunnel(kind) ? ['http1'] : ['http1', 'http2', 'roomy']);
+  const route = pick<RouteName>(random, isTunnel(kind) ? ['http1'] : ['http1', 'http2', 'roomy']);
   const upload = drawBody(random);
   const download = drawBody(random);
   if (kind === 'download') return { kind, route, upload: EMPTY, download };
@@ -88,7 +88,7 @@ export async function playClient(transfer: Transfer, { input, output }: Opened):
   const downloaded = input.then((readable) => receive(readable, download));
   const sendUpload = async (): Promise<void> => {
     if (kind === 'half-closed by application') await downloaded;
-    await send(output, upload);
+    await writeBody(output, upload);
     if (kind === 'tunnel') await downloaded;
     output.end();
   };
@@ -105,7 +105,7 @@ export async function playApplication(transfer: Transfer, accepted: Accepted): P
   const uploaded = receive(input, upload, lastByte.resolve);
   const sendDownload = async (): Promise<void> => {
     if (kind === 'upload' || kind === 'half-closed by client') await uploaded;
-    await send(output, download);
+    await writeBody(output, download);
     if (kind === 'tunnel') await lastByte.promise;
     if (kind === 'both directions') await uploaded;
     output.end();

@@ -13,7 +13,7 @@ import { createServer as createTlsServer } from 'node:tls';
 import { WebSocketServer } from 'ws';
 import type { KeyPair } from '../../support/inputs/certificates.ts';
 import { decrypted } from './clients.ts';
-import type { Endpoint } from './connection-names.ts';
+import type { ListenAddress } from './connection-names.ts';
 import { ConnectionNames, endpointOf, machineTime } from './connection-names.ts';
 
 /** What a request asks the application to do. It is the last but one segment of the path. */
@@ -63,7 +63,7 @@ export interface Accepted {
 }
 
 /** One server of the application. */
-export class Upstream implements Disposable {
+export class RecordingUpstream implements Disposable {
   /** The arrivals of each request, by the last segment of its path. */
   readonly arrivals = new Map<string, Arrival[]>();
   healthChecks = 0;
@@ -89,7 +89,7 @@ export class Upstream implements Disposable {
     return this;
   }
 
-  get endpoint(): Endpoint {
+  get endpoint(): ListenAddress {
     return endpointOf(this.#listener);
   }
 

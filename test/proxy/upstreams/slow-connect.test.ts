@@ -20,7 +20,7 @@ import { openSocket, originOf } from '../../../src/http/upstream-socket.ts';
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
 import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
-import { send } from '../../support/clients/http2-pool.ts';
+import { sendPadded } from '../../support/clients/http2-pool.ts';
 import { SERVER, UPSTREAM } from '../../support/instances/proxy.ts';
 import { failOnBug } from '../../support/stand-ins/error-log.ts';
 import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
@@ -81,7 +81,7 @@ test('a slow server is reached although its name also has an IPv6 address', asyn
   const pool = new ConnectionPool(slowServerAt(upstream.url), DEPS);
   t.after(() => pool.close());
 
-  assert.equal(await send(pool, 1), 'served');
+  assert.equal(await sendPadded(pool, 1), 'served');
 });
 
 test('such a server is also reached over HTTP/2', async (t) => {
@@ -90,7 +90,7 @@ test('such a server is also reached over HTTP/2', async (t) => {
   const pool = new Http2Pool(slowServerAt(upstream.url), DEPS);
   t.after(() => pool.close());
 
-  assert.equal(await send(pool, 1), 'served');
+  assert.equal(await sendPadded(pool, 1), 'served');
 });
 
 test('an address gets only half of connectTimeout, even with a longer health check', async (t) => {

@@ -22,7 +22,7 @@ export const SLOT = hashSlot(KEY);
 export const REFRESH_MS = 1_000;
 
 export const nameOf = ({ port }: { port: number }, host = '127.0.0.1') => `${host}:${port}`;
-export const addressOf = ({ port }: { port: number }, host = '127.0.0.1') => ({ host, port });
+export const addressOfNode = ({ port }: { port: number }, host = '127.0.0.1') => ({ host, port });
 export const idOf = (node: Redis) => node.cli('CLUSTER', 'MYID');
 
 /** Starts a connection whose only configured node is `seed`. */

@@ -7,7 +7,15 @@ import { addSlots } from '../../support/servers/redis.ts';
 import { startClusterNode, startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRelay } from '../../support/stand-ins/relay.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { addressOf, connectTo, idOf, KEY, nameOf, SLOT, slotMapsSentBy } from './cluster-client.ts';
+import {
+  addressOfNode,
+  connectTo,
+  idOf,
+  KEY,
+  nameOf,
+  SLOT,
+  slotMapsSentBy,
+} from './cluster-client.ts';
 
 /** Each of three primaries has the slot of one of these keys, in this order. */
 const KEYS = [KEY, 'c', 'a'] as const;
@@ -16,7 +24,7 @@ type Client = Awaited<ReturnType<typeof connectTo>>;
 
 /** Resolves once all primaries are connected, so that no refresh needs the configured node. */
 async function connectToAll(seed: { port: number }): Promise<Client> {
-  const client = await connectTo(addressOf(seed));
+  const client = await connectTo(addressOfNode(seed));
   await client.serves(...KEYS);
   return client;
 }

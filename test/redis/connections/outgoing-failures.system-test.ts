@@ -21,7 +21,7 @@ import { startClusterNode } from '../../support/servers/redis-cluster.ts';
 import { startSentinel } from '../../support/servers/redis-sentinel.ts';
 import { startIssuer } from '../../support/stand-ins/issuer.ts';
 import { startCollector } from '../../support/stand-ins/otlp-collector.ts';
-import type { Fault, Step, TlsFront } from '../../support/stand-ins/tls-front.ts';
+import type { ConnectionStep, Fault, TlsFront } from '../../support/stand-ins/tls-front.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -201,7 +201,7 @@ const DEPENDENCIES: readonly Dependency[] = [
 /** Returns all faults by their names. Certificates are only examined during the TLS handshake. */
 function faultsOf({ hasSecondReply }: Dependency): ReadonlyMap<string, Fault> {
   const faults = new Map<string, Fault>();
-  const steps: Step[] = ['accept', 'handshake', 'first reply'];
+  const steps: ConnectionStep[] = ['accept', 'handshake', 'first reply'];
   if (hasSecondReply) steps.push('second reply');
 
   for (const action of ['stall', 'delay', 'reset', 'alert'] as const) {

@@ -28,7 +28,7 @@ import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 import {
-  addressOf,
+  addressOfNode,
   COUNT,
   connectTo,
   idOf,
@@ -61,7 +61,7 @@ async function socketsAt(node: Redis): Promise<string[]> {
 describe('a cluster without a reachable node', () => {
   it('reports the failure of each node, and not that of the last node tried', async () => {
     await using cluster = await startPair();
-    using client = await connectTo(addressOf(cluster.first));
+    using client = await connectTo(addressOfNode(cluster.first));
     await Promise.all(cluster.nodes.map((node) => node.kill9()));
     await client.refreshUntil('a refresh fails', () => /ECONNREFUSED/.test(client.warnings.join()));
 
@@ -76,7 +76,7 @@ describe('a slot map with a gap', () => {
   it('is logged, and is read again without any call until it is complete', async () => {
     await using node = await startClusterNode();
     await node.cli('CLUSTER', 'DELSLOTS', `${SLOT}`);
-    using client = await connectTo(addressOf(node));
+    using client = await connectTo(addressOfNode(node));
     assert.equal(client.connection.nodeOf(SLOT), undefined);
     assert.equal((await client.count('other')).count, 1);
 
@@ -89,7 +89,7 @@ describe('a slot map with a gap', () => {
   it('keeps the last known primary, as a node reports none during a failover', async () => {
     await using cluster = await startPair();
     const { first, second } = cluster;
-    using client = await connectTo(addressOf(first));
+    using client = await connectTo(addressOfNode(first));
     await client.count();
 
     // The redirection of another slot causes a refresh, which also shows the move of a third slot.
@@ -110,7 +110,7 @@ describe('a redirected call', () => {
   it('adds the target of MOVED to the nodes at once', async () => {
     await using cluster = await startPair({ primaries: 1, empty: 1 });
     const { first, second } = cluster;
-    using client = await connectTo(addressOf(first));
+    using client = await connectTo(addressOfNode(first));
     await cluster.reshard([SLOT], second);
 
     // No slot map can be read, so only the redirection names the second node.
@@ -126,7 +126,7 @@ describe('a redirected call', () => {
     const { first, second } = cluster;
     const third = cluster.nodes[2];
     assert.ok(third);
-    using client = await connectTo(addressOf(first));
+    using client = await connectTo(addressOfNode(first));
     await cluster.reshard([SLOT], second);
     await third.cli('CLUSTER', 'SETSLOT', `${SLOT}`, 'NODE', await idOf(second));
     await beginMigration(second, third);
@@ -138,7 +138,7 @@ describe('a redirected call', () => {
   it('follows ASK to a node without slots, and keeps its socket while it is used', async () => {
     await using cluster = await startPair({ primaries: 1, empty: 1 });
     const { first, second } = cluster;
-    using client = await connectTo(addressOf(first));
+    using client = await connectTo(addressOfNode(first));
     await beginMigration(first, second);
 
     const route = [nameOf(first), nameOf(second)];
@@ -156,7 +156,7 @@ describe('a redirected call', () => {
   it('counts as not executed if its target rejects it or is down', async () => {
     await using cluster = await startPair();
     const { first, second } = cluster;
-    using client = await connectTo(addressOf(first));
+    using client = await connectTo(addressOfNode(first));
     await beginMigration(first, second);
     const isRepeatable = (error: unknown) =>
       error instanceof RedirectedError && wasNotExecuted(error);
@@ -173,7 +173,7 @@ describe('a redirected call', () => {
   it('is not sent again if the reply of its target is lost', async () => {
     await using cluster = await startPair({ primaries: 1, empty: 1 });
     const { first, second } = cluster;
-    using client = await connectTo(addressOf(first));
+    using client = await connectTo(addressOfNode(first));
     await beginMigration(first, second);
     await client.count();
 
@@ -209,7 +209,7 @@ describe('a node that redirects to itself', () => {
   it('gets one new socket, on which all redirected calls run once, in order', async () => {
     await using setup = await startBehindProxy();
     const { first, second, proxy } = setup;
-    using client = await connectTo(addressOf(first));
+    using client = await connectTo(addressOfNode(first));
     const reconnects: string[] = [];
     client.connection.onReconnect((node) => reconnects.push(node));
     await client.count('f');
@@ -227,7 +227,7 @@ describe('a node that redirects to itself', () => {
 
   it('fails its calls if a new socket does not help, and keeps its socket', async () => {
     await using setup = await startBehindProxy();
-    using client = await connectTo(addressOf(setup.first));
+    using client = await connectTo(addressOfNode(setup.first));
     let reconnects = 0;
     client.connection.onReconnect(() => reconnects++);
 
@@ -243,7 +243,7 @@ it('a dead cluster gets five attempts per pause, and the nodes are tried in rota
   await using cluster = await startPair({ primaries: 7 });
   const last = cluster.nodes.at(-1);
   assert.ok(last);
-  using client = await connectTo(addressOf(cluster.first));
+  using client = await connectTo(addressOfNode(cluster.first));
   await eventually('all nodes are connected', async () =>
     (await Promise.all(cluster.nodes.map(socketsAt))).every((sockets) => sockets.length === 1),
   );
@@ -287,7 +287,7 @@ describe('the hosts that a cluster announces', () => {
   async function assertUses(host: string, seedHost: string, args: readonly string[]) {
     await using cluster = await startPair({ args });
     const { first, second } = cluster;
-    using client = await connectTo(addressOf(first, seedHost));
+    using client = await connectTo(addressOfNode(first, seedHost));
     assert.deepEqual(await client.count(), { count: 1, route: [nameOf(first, host)] });
 
     await cluster.reshard([SLOT], second);
@@ -327,7 +327,7 @@ describe('a primary without an address', () => {
     await using cluster = await startPair({ args });
     const { first, second } = cluster;
     await removeHostname(first, second);
-    using client = await connectTo(addressOf(second));
+    using client = await connectTo(addressOfNode(second));
 
     assert.equal((await client.count(OTHER_KEY)).count, 1);
     await assert.rejects(client.count(), /set cluster-announce-hostname/);
@@ -341,7 +341,7 @@ describe('a primary without an address', () => {
   it('goes on serving if it has only lost its host name', { skip: withoutEndpoints }, async () => {
     await using cluster = await startPair({ args });
     const { first, second } = cluster;
-    using client = await connectTo(addressOf(second));
+    using client = await connectTo(addressOfNode(second));
     await cluster.reshard([SLOT + 1], second);
     await removeHostname(first, second);
 
@@ -355,7 +355,7 @@ describe('a primary without an address', () => {
   it('keeps its name, but gets no calls, if a new node has taken its address', async () => {
     await using cluster = await startPair({ nodeTimeoutMs: 2_000, primaries: 3 });
     const { first, second } = cluster;
-    using client = await connectTo(addressOf(second));
+    using client = await connectTo(addressOfNode(second));
     const names = [...client.connection.nodes().keys()];
 
     await first.kill9();
@@ -392,7 +392,7 @@ describe('the certificate of a node that is announced by its IP address', () => 
     );
 
     const ca = readFileSync(certificates.ca, 'utf8');
-    using client = await connectTo(addressOf(front, 'localhost'), { ca, ...options });
+    using client = await connectTo(addressOfNode(front, 'localhost'), { ca, ...options });
     assert.equal(client.connection.nodeOf(SLOT), nameOf(front));
     return (await client.count()).count;
   }

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../../support/time/eventually.ts';
 import type { ClientOptions } from './client.ts';
-import { Client } from './client.ts';
+import { QuotaClient } from './client.ts';
 import type { FaultInjector } from './fault-injector.ts';
-import type { Instance } from './instance.ts';
+import type { HostedInstance } from './instance.ts';
 import { QUOTA } from './instance.ts';
 import { Loop } from './loop.ts';
-import type { Step } from './schedule.ts';
+import type { ScheduleStep } from './schedule.ts';
 import type { Store } from './store.ts';
 import type { Watcher } from './watcher.ts';
 import { MAX_LAG_MS } from './watcher.ts';
@@ -33,9 +33,9 @@ export interface CheckerOptions {
   readonly log: (line: string) => void;
 }
 
-export class Checker {
+export class RedisChecker {
   readonly #options: CheckerOptions;
-  readonly #instances: readonly Instance[];
+  readonly #instances: readonly HostedInstance[];
   #clientCount = 0;
 
   constructor(options: CheckerOptions) {
@@ -44,7 +44,7 @@ export class Checker {
   }
 
   /** Injects faults while clients are halfway through their quota. Rejects at a violation. */
-  async playRound(steps: readonly Step[]): Promise<void> {
+  async playRound(steps: readonly ScheduleStep[]): Promise<void> {
     const { store, watchers, violation, log } = this.#options;
     const rolesBefore = store.roles;
     const startedAt = performance.now();
@@ -68,7 +68,10 @@ export class Checker {
     log(`passed: the longest lag was ${lagMs} ms, and the highest count ${mostAllowed}`);
   }
 
-  async #injectAndRepair(steps: readonly Step[], clients: readonly Client[]): Promise<void> {
+  async #injectAndRepair(
+    steps: readonly ScheduleStep[],
+    clients: readonly QuotaClient[],
+  ): Promise<void> {
     const { injector, log } = this.#options;
     await using traffic = new AsyncDisposableStack();
     for (const client of clients.filter(({ options }) => options.activity === 'busy')) {
@@ -90,7 +93,7 @@ export class Checker {
     await this.#checkAgreement();
   }
 
-  #createClients(): Client[] {
+  #createClients(): QuotaClient[] {
     const kinds = [
       { limit: 'deny', activity: 'busy' },
       { limit: 'deny', activity: 'resting' },
@@ -102,8 +105,11 @@ export class Checker {
     );
   }
 
-  #createClient(instances: readonly Instance[], kind: Omit<ClientOptions, 'key'>): Client {
-    return new Client(instances, { ...kind, key: `client-${this.#clientCount++}` });
+  #createClient(
+    instances: readonly HostedInstance[],
+    kind: Omit<ClientOptions, 'key'>,
+  ): QuotaClient {
+    return new QuotaClient(instances, { ...kind, key: `client-${this.#clientCount++}` });
   }
 
   /** Waits until a condition holds for each watcher, or until one of them reports a violation. */
@@ -145,13 +151,13 @@ export class Checker {
   }
 
   /** Returns the gateways that work, or none if Redis itself has two primaries for a slot. */
-  async #instancesThatMustAgree(): Promise<Instance[]> {
+  async #instancesThatMustAgree(): Promise<HostedInstance[]> {
     const { watchers, probedSlots } = this.#options;
     const working = watchers.filter(
       ({ instance, workedAt, keptUpAt }) => instance.getsTraffic && workedAt === keptUpAt,
     );
 
-    const instances: Instance[] = [];
+    const instances: HostedInstance[] = [];
     const destinations = new Set<string>();
     for (const watcher of working) {
       const results = await watcher.writeAsFreshClient();
@@ -164,8 +170,8 @@ export class Checker {
   }
 
   async #checkCounts(
-    clients: readonly Client[],
-    steps: readonly Step[],
+    clients: readonly QuotaClient[],
+    steps: readonly ScheduleStep[],
     hasFailedOver: boolean,
   ): Promise<void> {
     await sleep(SETTLE_MS);

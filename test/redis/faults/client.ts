@@ -1,11 +1,11 @@
 /** The clients of the fault test, and the number of requests that the guarantees allow them. */
-import type { Instance } from './instance.ts';
+import type { HostedInstance } from './instance.ts';
 import { QUOTA } from './instance.ts';
-import type { Step } from './schedule.ts';
+import type { ScheduleStep } from './schedule.ts';
 import { GATEWAYS } from './schedule.ts';
 
 /** After these faults alone, Redis still has every write that it has confirmed. */
-const LOSSLESS_FAULTS: ReadonlySet<Step['kind']> = new Set([
+const LOSSLESS_FAULTS: ReadonlySet<ScheduleStep['kind']> = new Set([
   'cut',
   'heal-network',
   'dns-outage',
@@ -31,12 +31,12 @@ export interface ClientOptions {
 }
 
 /** Sends requests with one key to the gateways in round-robin order, and counts the responses. */
-export class Client {
+export class QuotaClient {
   readonly options: ClientOptions;
-  readonly #instances: readonly Instance[];
+  readonly #instances: readonly HostedInstance[];
   readonly #statuses: (number | undefined)[] = [];
 
-  constructor(instances: readonly Instance[], options: ClientOptions) {
+  constructor(instances: readonly HostedInstance[], options: ClientOptions) {
     this.options = options;
     this.#instances = instances;
   }
@@ -65,7 +65,7 @@ export class Client {
   }
 
   /** After `useUpQuota`, describes a violation of docs/concepts/guarantees.md, if there is one. */
-  findViolation(steps: readonly Step[], hasFailedOver: boolean): string | undefined {
+  findViolation(steps: readonly ScheduleStep[], hasFailedOver: boolean): string | undefined {
     const { activity, limit } = this.options;
     const result = `a ${activity} client with onFailure: ${limit} got ${this.allowed} of ${QUOTA}`;
 
@@ -77,7 +77,7 @@ export class Client {
     return isShort ? result : undefined;
   }
 
-  #permittedExcess(steps: readonly Step[], hasFailedOver: boolean): number {
+  #permittedExcess(steps: readonly ScheduleStep[], hasFailedOver: boolean): number {
     const faults = steps.map(({ kind }) => kind).filter((kind) => kind !== 'wait');
     const lossyFaults = faults.filter((kind) => !LOSSLESS_FAULTS.has(kind)).length;
     const hasUnplannedFailover = hasFailedOver && !faults.includes('handover');

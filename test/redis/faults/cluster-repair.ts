@@ -6,7 +6,7 @@ import { CLUSTER_NODES, PRIMARIES } from './schedule.ts';
 import type { Server } from './server.ts';
 import { REDIS_PORT } from './server.ts';
 import { areInSync } from './store.ts';
-import { addressOf } from './world.ts';
+import { addressOfHost } from './world.ts';
 
 /** A line of CLUSTER NODES. */
 interface NodeLine {
@@ -63,7 +63,7 @@ export async function moveSlot(slot: number, from: Server, to: Server): Promise<
   await to.attempt('CLUSTER', 'SETSLOT', slot, 'IMPORTING', fromId);
   await from.call('CLUSTER', 'SETSLOT', slot, 'MIGRATING', toId);
   for (const key of await from.list('CLUSTER', 'GETKEYSINSLOT', slot, 1_000)) {
-    await from.call('MIGRATE', addressOf(to.host), REDIS_PORT, key, 0, 1_000, 'REPLACE');
+    await from.call('MIGRATE', addressOfHost(to.host), REDIS_PORT, key, 0, 1_000, 'REPLACE');
   }
   await to.call('CLUSTER', 'SETSLOT', slot, 'NODE', toId);
   await from.call('CLUSTER', 'SETSLOT', slot, 'NODE', toId);
@@ -92,7 +92,7 @@ async function repairMembership(node: Node, nodes: readonly Node[]): Promise<boo
     view.some(({ id, address }) => id === other.id && address === other.server.host.address);
   const strangers = nodes.filter((other) => other !== node && !isKnown(other));
   for (const stranger of strangers) {
-    await server.call('CLUSTER', 'MEET', addressOf(stranger.server.host), REDIS_PORT);
+    await server.call('CLUSTER', 'MEET', addressOfHost(stranger.server.host), REDIS_PORT);
   }
 
   const lostNodes = view.filter((line) => !nodes.some(({ id }) => id === line.id));

@@ -4,12 +4,12 @@ import { eventually } from '../../support/time/eventually.ts';
 import { repairCluster } from './cluster-repair.ts';
 import type { ClusterSetup, Seeds } from './schedule.ts';
 import { CLUSTER_NODES, PRIMARIES } from './schedule.ts';
-import type { Command } from './server.ts';
+import type { RedisCommand } from './server.ts';
 import { REDIS_PORT, Server } from './server.ts';
 import type { FreshClient, Writes } from './store.ts';
 import { dnsNameOf, KEY_PREFIX, SERVICE_NAME, Store } from './store.ts';
-import type { Host, World } from './world.ts';
-import { addressOf } from './world.ts';
+import type { Host, HostWorld } from './world.ts';
+import { addressOfHost } from './world.ts';
 
 const MAX_REDIRECTIONS = 5;
 const REDIRECTION = /\b(MOVED|ASK) \d+ (.+):[1-9]/;
@@ -19,14 +19,14 @@ export class ClusterStore extends Store {
   readonly sentinels = [];
   readonly #keysBySlot = new Map<number, string>();
 
-  constructor(world: World, setup: ClusterSetup) {
+  constructor(world: HostWorld, setup: ClusterSetup) {
     super(world, CLUSTER_NODES.length, 'cluster');
     this.servers = this.hosts.map(
       (host) =>
         new Server(world, host, {
           port: REDIS_PORT,
           settings: () => [...this.commonSettings(), ...clusterSettings(host, setup)],
-          args: () => ['--cluster-announce-ip', addressOf(host)],
+          args: () => ['--cluster-announce-ip', addressOfHost(host)],
         }),
     );
   }
@@ -80,7 +80,7 @@ export class ClusterStore extends Store {
 
   /** Follows redirections like `redis-cli -c`. Returns the host that has accepted the write. */
   async #writeToSlot(client: FreshClient, seed: string, slot: number): Promise<Host | undefined> {
-    const write: Command = ['SET', this.#keyIn(slot), 1];
+    const write: RedisCommand = ['SET', this.#keyIn(slot), 1];
     let name = seed;
     let commands = [write];
 

@@ -3,32 +3,41 @@ import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { moveSlot } from './cluster-repair.ts';
-import type { Instance } from './instance.ts';
-import type { Cut, GatewayRole, Loss, Move, NodeRole, Role, Step, Target } from './schedule.ts';
+import type { HostedInstance } from './instance.ts';
+import type {
+  Cut,
+  GatewayRole,
+  Loss,
+  NodeRole,
+  PodMove,
+  Role,
+  ScheduleStep,
+  Target,
+} from './schedule.ts';
 import { GROUP } from './sentinel-store.ts';
 import type { Server } from './server.ts';
 import type { Store } from './store.ts';
 import { MAX_MEMORY } from './store.ts';
-import type { Host, World } from './world.ts';
-import { addressOf } from './world.ts';
+import type { Host, HostWorld } from './world.ts';
+import { addressOfHost } from './world.ts';
 
 const MAX_MOVED_SLOTS = 20;
 
 export class FaultInjector implements Disposable {
-  readonly #world: World;
+  readonly #world: HostWorld;
   readonly #store: Store;
-  readonly #instances: readonly Instance[];
+  readonly #instances: readonly HostedInstance[];
   /** The actions that will end the faults with a duration, by their timers. */
   readonly #endings = new Map<NodeJS.Timeout, () => void>();
 
-  constructor(world: World, store: Store, instances: readonly Instance[]) {
+  constructor(world: HostWorld, store: Store, instances: readonly HostedInstance[]) {
     this.#world = world;
     this.#store = store;
     this.#instances = instances;
   }
 
   /** Resolves when the fault is in effect. A command that Redis rejects simply has no effect. */
-  async inject(step: Step): Promise<unknown> {
+  async inject(step: ScheduleStep): Promise<unknown> {
     const store = this.#store;
     switch (step.kind) {
       case 'wait':
@@ -101,7 +110,7 @@ export class FaultInjector implements Disposable {
     this.#endTimedFaults();
   }
 
-  #instance(role: GatewayRole): Instance {
+  #instance(role: GatewayRole): HostedInstance {
     const instance = this.#instances.find((each) => each.role === role);
     assert.ok(instance);
     return instance;
@@ -142,7 +151,7 @@ export class FaultInjector implements Disposable {
     for (const each of processes) each.start();
   }
 
-  #freeze(processes: readonly (Server | Instance)[], seconds: number): void {
+  #freeze(processes: readonly (Server | HostedInstance)[], seconds: number): void {
     for (const each of processes) {
       each.setFrozen(true);
       this.#endAfter(seconds, () => each.setFrozen(false));
@@ -159,10 +168,10 @@ export class FaultInjector implements Disposable {
     if (drops !== 'requests') this.#block(nodes, gateways);
   }
 
-  async #move({ nodes, addresses, awaySeconds, dnsLagSeconds }: Move): Promise<void> {
+  async #move({ nodes, addresses, awaySeconds, dnsLagSeconds }: PodMove): Promise<void> {
     const hosts = nodes.map((node) => this.#host(node));
     const processes = nodes.flatMap((node) => this.#processes(node, 'both'));
-    const reusedAddresses = addresses === 'swapped' ? hosts.slice(1).map(addressOf) : [];
+    const reusedAddresses = addresses === 'swapped' ? hosts.slice(1).map(addressOfHost) : [];
 
     // The addresses disappear first, so that clients are not told that their connections are dead.
     for (const host of hosts) this.#world.detach(host);

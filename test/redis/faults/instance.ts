@@ -9,8 +9,8 @@ import { GATEWAYS } from './schedule.ts';
 import { REDIS_PORT, SENTINEL_PORT } from './server.ts';
 import type { Store } from './store.ts';
 import { KEY_PREFIX, USER } from './store.ts';
-import type { Host, World } from './world.ts';
-import { addressOf } from './world.ts';
+import type { Host, HostWorld } from './world.ts';
+import { addressOfHost } from './world.ts';
 
 export const QUOTA = 30;
 
@@ -31,13 +31,13 @@ const EXPECTED_STATUSES = [200, 429, 503];
 /** Receives the description of a broken promise. */
 export type OnViolation = (description: string) => void;
 
-export interface InstanceOptions {
+export interface HostedInstanceOptions {
   readonly role: GatewayRole;
   readonly seeds: Seeds;
   readonly onViolation: OnViolation;
 }
 
-export class Instance implements AsyncDisposable {
+export class HostedInstance implements AsyncDisposable {
   readonly role: GatewayRole;
   readonly host: Host;
   /** The log lines of all processes that this instance has had. */
@@ -47,16 +47,16 @@ export class Instance implements AsyncDisposable {
   /** When the process was last started or thawed, by `performance.now()`. */
   runningSince = 0;
 
-  readonly #world: World;
+  readonly #world: HostWorld;
   readonly #store: Store;
-  readonly #options: InstanceOptions;
+  readonly #options: HostedInstanceOptions;
   readonly #passwordFile: string;
   /** Closes idle connections long before the gateway would. */
   readonly #agent = new Agent({ keepAlive: true, timeout: 5_000 });
   #gateway: Gateway | undefined;
   #isFrozen = false;
 
-  constructor(world: World, store: Store, options: InstanceOptions) {
+  constructor(world: HostWorld, store: Store, options: HostedInstanceOptions) {
     this.role = options.role;
     this.host = world.addHost(options.role);
     this.#world = world;
@@ -157,7 +157,7 @@ export class Instance implements AsyncDisposable {
   #send({ port }: Gateway, limit: LimitName, key: string): Promise<number> {
     const { promise, resolve, reject } = Promise.withResolvers<number>();
     const request = get({
-      host: addressOf(this.host),
+      host: addressOfHost(this.host),
       port,
       path: `/${limit}`,
       headers: { 'x-key': key },
@@ -177,7 +177,7 @@ export class Instance implements AsyncDisposable {
 
   #config(): object {
     return {
-      listen: `${addressOf(this.host)}:0`,
+      listen: `${addressOfHost(this.host)}:0`,
       workers: 1,
       log: { access: 'off' },
       redis: {

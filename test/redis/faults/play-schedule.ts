@@ -1,10 +1,10 @@
 /** Sets up Redis and three gateways for a schedule, plays it, and removes everything again. */
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { Checker } from './checker.ts';
+import { RedisChecker } from './checker.ts';
 import { ClusterStore } from './cluster-store.ts';
 import { FaultInjector } from './fault-injector.ts';
-import { Instance } from './instance.ts';
+import { HostedInstance } from './instance.ts';
 import { Loop } from './loop.ts';
 import type { Schedule } from './schedule.ts';
 import { CLUSTER_NODES, GATEWAYS, PRIMARIES } from './schedule.ts';
@@ -13,7 +13,7 @@ import type { Server } from './server.ts';
 import type { Store } from './store.ts';
 import type { ProbeKeys } from './watcher.ts';
 import { Watcher } from './watcher.ts';
-import { World } from './world.ts';
+import { HostWorld } from './world.ts';
 
 const WATCH_INTERVAL_MS = 600;
 const PROBES_PER_PRIMARY = 2;
@@ -34,14 +34,16 @@ export async function playSchedule(
   const onViolation = (description: string): void => violation.abort(new Error(description));
 
   await using resources = new AsyncDisposableStack();
-  const world = resources.use(new World(CLUSTER_NODES.length + GATEWAYS.length));
+  const world = resources.use(new HostWorld(CLUSTER_NODES.length + GATEWAYS.length));
   const store = resources.use(createStore(world, schedule));
   await store.start().catch((cause: unknown) => {
     throw new Error('Redis has not started', { cause });
   });
 
   const instances = GATEWAYS.map((role) =>
-    resources.use(new Instance(world, store, { role, seeds: schedule.seeds[role], onViolation })),
+    resources.use(
+      new HostedInstance(world, store, { role, seeds: schedule.seeds[role], onViolation }),
+    ),
   );
   for (const instance of instances) await instance.restart();
 
@@ -52,7 +54,7 @@ export async function playSchedule(
   });
   for (const watcher of watchers) resources.use(new Loop(WATCH_INTERVAL_MS, () => watcher.look()));
 
-  const checker = new Checker({
+  const checker = new RedisChecker({
     store,
     injector: resources.use(new FaultInjector(world, store, instances)),
     watchers,
@@ -76,14 +78,17 @@ export async function playSchedule(
   }
 }
 
-function createStore(world: World, { store: setup }: Schedule): Store {
+function createStore(world: HostWorld, { store: setup }: Schedule): Store {
   return setup.kind === 'cluster'
     ? new ClusterStore(world, setup)
     : new SentinelStore(world, setup);
 }
 
 /** Finds keys on every shard from outside, by watching which counter a request adds to Redis. */
-async function findProbeKeys(store: Store, instances: readonly Instance[]): Promise<ProbeKeys> {
+async function findProbeKeys(
+  store: Store,
+  instances: readonly HostedInstance[],
+): Promise<ProbeKeys> {
   const probeKeys = new Map<number, string>();
   let attempts = 0;
 

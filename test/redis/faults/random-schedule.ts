@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import type { Random } from '../../../src/base/random.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import type { NodeRole, Role, Schedule, Seeds, Step, Target } from './schedule.ts';
+import type { NodeRole, Role, Schedule, ScheduleStep, Seeds, Target } from './schedule.ts';
 import { CLUSTER_NODES, GATEWAYS, PRIMARIES, REPLICAS, SENTINEL_NODES } from './schedule.ts';
 
 type Setup = Schedule['store'];
 
 /** A kind of fault, and how often it is drawn in relation to the other kinds. */
-type WeightedFault = readonly [weight: number, draw: () => Step];
+type WeightedFault = readonly [weight: number, draw: () => ScheduleStep];
 
 /** Returns the same schedule for the same arguments. Each round has one to five faults. */
 export function randomSchedule(kind: Setup['kind'], seed: number, rounds: number): Schedule {
@@ -46,7 +46,7 @@ class FaultDice {
     return this.#store.requiresReplica ? this.#pick(['service', 'url']) : 'all';
   }
 
-  round(): Step[] {
+  round(): ScheduleStep[] {
     const faults = [...this.#serverFaults(), ...this.#networkFaults(), ...this.#gatewayFaults()];
     const draws = faults.flatMap(([weight, draw]) => Array.from({ length: weight }, () => draw));
     const count = this.#pick([1, 2, 3, 3, 4, 5]);
@@ -106,7 +106,7 @@ class FaultDice {
     ];
   }
 
-  #splitWithGateways(): Step {
+  #splitWithGateways(): ScheduleStep {
     const side: Role[] = this.#some(this.#nodes);
     const otherSide: Role[] = this.#nodes.filter((node) => !side.includes(node));
     const neitherSide: Role[] = [];
@@ -114,12 +114,12 @@ class FaultDice {
     return { kind: 'split', side, otherSide };
   }
 
-  #isolateNode(): Step {
+  #isolateNode(): ScheduleStep {
     const node = this.#node();
     return { kind: 'split', side: [node], otherSide: this.#nodes.filter((each) => each !== node) };
   }
 
-  #cut(): Step {
+  #cut(): ScheduleStep {
     return {
       kind: 'cut',
       gateways: this.#some(GATEWAYS),
@@ -128,7 +128,7 @@ class FaultDice {
     };
   }
 
-  #move(): Step {
+  #move(): ScheduleStep {
     return {
       kind: 'move',
       nodes: this.#random.next() < 0.4 ? this.#some(this.#nodes) : [this.#node()],
@@ -138,7 +138,7 @@ class FaultDice {
     };
   }
 
-  #reshard(): Step {
+  #reshard(): ScheduleStep {
     const from = this.#pick(PRIMARIES);
     return { kind: 'reshard', from, to: this.#pick(PRIMARIES.filter((node) => node !== from)) };
   }

@@ -1,19 +1,19 @@
 /** Schedules that every run plays, because they have found a bug or are common in production. */
-import type { Move, NodeRole, Schedule, Step } from './schedule.ts';
+import type { NodeRole, PodMove, Schedule, ScheduleStep } from './schedule.ts';
 import { CLUSTER_NODES, PRIMARIES, REPLICAS, SENTINEL_NODES } from './schedule.ts';
 
-const ISOLATE_PRIMARY: Step = { kind: 'split', side: ['p0'], otherSide: ['r0', 'r1'] };
+const ISOLATE_PRIMARY: ScheduleStep = { kind: 'split', side: ['p0'], otherSide: ['r0', 'r1'] };
 
-function wait(seconds: number): Step {
+function wait(seconds: number): ScheduleStep {
   return { kind: 'wait', seconds };
 }
 
-function crash(node: NodeRole): Step {
+function crash(node: NodeRole): ScheduleStep {
   return { kind: 'crash', node, target: 'server', loses: 'nothing' };
 }
 
 /** By default, the pods are back immediately, with new addresses and correct names. */
-function move(nodes: readonly NodeRole[], details: Partial<Move> = {}): Step {
+function move(nodes: readonly NodeRole[], details: Partial<PodMove> = {}): ScheduleStep {
   return { kind: 'move', nodes, addresses: 'new', awaySeconds: 0, dnsLagSeconds: 0, ...details };
 }
 

@@ -21,7 +21,7 @@ export type Target = 'server' | 'sentinel' | 'both';
 export type Loss = 'nothing' | 'data' | 'disk';
 
 /** Replaces pods. They keep their names and disks, but not their IP addresses. */
-export interface Move {
+export interface PodMove {
   readonly kind: 'move';
   readonly nodes: readonly NodeRole[];
   /** With `swapped`, each pod but the last gets the former address of the next pod. */
@@ -40,7 +40,7 @@ export interface Cut {
 }
 
 /** A fault, or a pause between faults. A fault without a duration lasts until the repair. */
-export type Step =
+export type ScheduleStep =
   | { kind: 'wait'; seconds: number }
   | { kind: 'crash' | 'restart'; node: NodeRole; target: Target; loses: Loss }
   | { kind: 'freeze'; node: NodeRole; target: Target; seconds: number }
@@ -48,7 +48,7 @@ export type Step =
   | { kind: 'split'; side: readonly Role[]; otherSide: readonly Role[] }
   | Cut
   | { kind: 'heal-network' }
-  | Move
+  | PodMove
   | { kind: 'dns-outage'; seconds: number }
   | { kind: 'freeze-gateway'; gateway: GatewayRole; seconds: number }
   | { kind: 'restart-gateway' | 'idle-gateway'; gateway: GatewayRole }
@@ -92,5 +92,5 @@ export interface Schedule {
    */
   readonly freshClientSeeds?: Seeds;
   /** The faults of a round overlap. Everything is repaired before the next round. */
-  readonly rounds: readonly (readonly Step[])[];
+  readonly rounds: readonly (readonly ScheduleStep[])[];
 }

@@ -4,7 +4,7 @@ import { eventually } from '../../support/time/eventually.ts';
 import { Loop } from './loop.ts';
 import type { Seeds, SentinelSetup } from './schedule.ts';
 import { SENTINEL_NODES } from './schedule.ts';
-import type { Command } from './server.ts';
+import type { RedisCommand } from './server.ts';
 import { asList, callOnce, REDIS_PORT, SENTINEL_PORT, Server } from './server.ts';
 import type { FreshClient, Writes } from './store.ts';
 import {
@@ -15,12 +15,12 @@ import {
   SERVICE_NAME,
   Store,
 } from './store.ts';
-import type { Host, World } from './world.ts';
-import { addressOf } from './world.ts';
+import type { Host, HostWorld } from './world.ts';
+import { addressOfHost } from './world.ts';
 
 /** The name under which the sentinels monitor the primary. */
 export const GROUP = 'main';
-const ASK_FOR_PRIMARY: Command = ['SENTINEL', 'MASTER', GROUP];
+const ASK_FOR_PRIMARY: RedisCommand = ['SENTINEL', 'MASTER', GROUP];
 
 /** This name follows the primary with a delay, like the endpoint of a hosted service. */
 const ENDPOINT_NAME = `primary.${SERVICE_NAME}`;
@@ -35,7 +35,7 @@ export class SentinelStore extends Store {
   #endpoint: Host;
   #endpointUpdates: Loop | undefined;
 
-  constructor(world: World, setup: SentinelSetup) {
+  constructor(world: HostWorld, setup: SentinelSetup) {
     super(world, SENTINEL_NODES.length, 'single');
     const [first] = this.hosts;
     assert.ok(first);
@@ -139,7 +139,7 @@ export class SentinelStore extends Store {
   }
 
   #announcedName(host: Host): string {
-    return this.#setup.announcesNames ? dnsNameOf(host) : addressOf(host);
+    return this.#setup.announcesNames ? dnsNameOf(host) : addressOfHost(host);
   }
 
   #isNameOf(host: Host, name: string | undefined): boolean {

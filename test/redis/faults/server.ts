@@ -7,8 +7,8 @@ import { end, hasEnded, spawnOwned } from '../../support/machine/child.ts';
 import { REDIS_SERVER } from '../../support/servers/redis.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import type { Loss } from './schedule.ts';
-import type { Host, World } from './world.ts';
-import { addressOf } from './world.ts';
+import type { Host, HostWorld } from './world.ts';
+import { addressOfHost } from './world.ts';
 
 /** Each host has its own network namespace, so fixed ports cannot collide. */
 export const REDIS_PORT = 6379;
@@ -16,7 +16,7 @@ export const SENTINEL_PORT = 26_379;
 
 const ADMIN_TIMEOUT_MS = 5_000;
 
-export type Command = readonly [name: string, ...args: (string | number)[]];
+export type RedisCommand = readonly [name: string, ...args: (string | number)[]];
 
 export interface ServerOptions {
   readonly port: number;
@@ -28,13 +28,13 @@ export interface ServerOptions {
 
 export class Server {
   readonly host: Host;
-  readonly #world: World;
+  readonly #world: HostWorld;
   readonly #options: ServerOptions;
   readonly #directory: string;
   #child: ChildProcess | undefined;
   #isFrozen = false;
 
-  constructor(world: World, host: Host, options: ServerOptions) {
+  constructor(world: HostWorld, host: Host, options: ServerOptions) {
     this.host = host;
     this.#world = world;
     this.#options = options;
@@ -75,22 +75,27 @@ export class Server {
   }
 
   /** Sends a command as an administrator, whom no partition affects. */
-  async call(...command: Command): Promise<unknown> {
-    return await callOnce(addressOf(this.host), this.#options.port, [command], ADMIN_TIMEOUT_MS);
+  async call(...command: RedisCommand): Promise<unknown> {
+    return await callOnce(
+      addressOfHost(this.host),
+      this.#options.port,
+      [command],
+      ADMIN_TIMEOUT_MS,
+    );
   }
 
   /** Like `call`, for a command that returns a string. */
-  async text(...command: Command): Promise<string> {
+  async text(...command: RedisCommand): Promise<string> {
     return String(await this.call(...command));
   }
 
   /** Like `call`, for a command that returns a list of strings. */
-  async list(...command: Command): Promise<string[]> {
+  async list(...command: RedisCommand): Promise<string[]> {
     return asList(await this.call(...command)).map(String);
   }
 
   /** Like `call`, but returns undefined if the command fails, as it may during a fault. */
-  async attempt(...command: Command): Promise<unknown> {
+  async attempt(...command: RedisCommand): Promise<unknown> {
     if (this.#isFrozen) return undefined;
     return await this.call(...command).catch(() => undefined);
   }
@@ -100,7 +105,7 @@ export class Server {
 export async function callOnce(
   address: string,
   port: number,
-  commands: readonly Command[],
+  commands: readonly RedisCommand[],
   timeoutMs: number,
 ): Promise<unknown> {
   const client = new Redis({

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { readAclRule } from '../../support/docs/redis-acl-rule.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import type { NodeRole, Seeds } from './schedule.ts';
-import type { Command, Server } from './server.ts';
+import type { RedisCommand, Server } from './server.ts';
 import { callOnce, REDIS_PORT } from './server.ts';
-import type { Host, World } from './world.ts';
+import type { Host, HostWorld } from './world.ts';
 
 /** The user of the gateways, and the key prefix to which the guides restrict it. */
 export const USER = 'gateway';
@@ -44,12 +44,12 @@ export abstract class Store implements AsyncDisposable {
   roles: ReadonlyMap<NodeRole, Server> = new Map();
   password = 'first';
 
-  protected readonly world: World;
+  protected readonly world: HostWorld;
   protected readonly hosts: readonly Host[];
   readonly #aclFile: string;
   readonly #permissions: string;
 
-  constructor(world: World, hostCount: number, aclRule: 'single' | 'cluster') {
+  constructor(world: HostWorld, hostCount: number, aclRule: 'single' | 'cluster') {
     this.world = world;
     this.hosts = Array.from({ length: hostCount }, (_, index) => world.addHost(`redis-${index}`));
     this.#aclFile = join(world.directory, 'users.acl');
@@ -91,7 +91,7 @@ export abstract class Store implements AsyncDisposable {
   }
 
   /** Sends a command to all servers that respond. */
-  async tellServers(...command: Command): Promise<void> {
+  async tellServers(...command: RedisCommand): Promise<void> {
     await Promise.all(this.servers.map((server) => server.attempt(...command)));
   }
 
@@ -140,12 +140,16 @@ export abstract class Store implements AsyncDisposable {
   }
 
   /** Runs commands as the gateways' user, and returns the host that has accepted them. */
-  protected async runAs(client: FreshClient, name: string, commands: Command[]): Promise<Host> {
+  protected async runAs(
+    client: FreshClient,
+    name: string,
+    commands: RedisCommand[],
+  ): Promise<Host> {
     const [address = ''] = this.world.resolve(name);
     const host = this.world.reach(client.host, address);
     if (host === undefined) throw new Error(`${name} is unreachable`);
 
-    const login: Command = ['AUTH', USER, client.password];
+    const login: RedisCommand = ['AUTH', USER, client.password];
     await callOnce(address, REDIS_PORT, [login, ...commands], FRESH_CLIENT_TIMEOUT_MS);
     return host;
   }

@@ -5,7 +5,7 @@
  * a new client in the same place can write to Redis, only the gateway's own state is in its way. A
  * gateway is behind while such a client can write to all slots that work for the gateway, and more.
  */
-import type { Instance, OnViolation } from './instance.ts';
+import type { HostedInstance, OnViolation } from './instance.ts';
 import type { Seeds } from './schedule.ts';
 import type { Store, Writes } from './store.ts';
 
@@ -24,7 +24,7 @@ export interface WatcherOptions {
 }
 
 export class Watcher {
-  readonly instance: Instance;
+  readonly instance: HostedInstance;
   /** The start of the last look in which Redis decided all probes, by `performance.now()`. */
   workedAt = 0;
   /** The start of the last look that did not find the gateway behind. */
@@ -34,7 +34,7 @@ export class Watcher {
   readonly #options: WatcherOptions;
   #behindSince: number | undefined;
 
-  constructor(instance: Instance, options: WatcherOptions) {
+  constructor(instance: HostedInstance, options: WatcherOptions) {
     this.instance = instance;
     this.#options = options;
   }

@@ -28,7 +28,7 @@ const LAST_SPARE_ADDRESS = 254;
 /** The hosts file is overwritten in place at a fixed size, so that it is never seen truncated. */
 const HOSTS_FILE_BYTES = 4_000;
 
-export class World implements Disposable {
+export class HostWorld implements Disposable {
   /** A temporary directory for the files of all hosts. */
   readonly directory: string;
   readonly #network: Network;
@@ -158,7 +158,7 @@ export class World implements Disposable {
 }
 
 /** Returns the address of a host that must be attached. */
-export function addressOf(host: Host): string {
+export function addressOfHost(host: Host): string {
   assert.ok(host.address !== undefined, `${host.name} has no address`);
   return host.address;
 }

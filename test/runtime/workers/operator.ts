@@ -21,7 +21,7 @@ import { write } from './controls.ts';
 import { workersOf } from './worker-pids.ts';
 
 /** What a visitor sees. */
-export interface Answer {
+export interface VisitorAnswer {
   readonly status: number | undefined;
   readonly body: string;
   /** The common name of the certificate. */
@@ -29,12 +29,12 @@ export interface Answer {
 }
 
 /** One version of the configuration file. Each has its own response, limit and admin token. */
-export interface Version {
+export interface ConfigVersion {
   /** Such as `v7`. The limit has this name, so the log of a reload contains it. */
   readonly name: string;
   readonly config: Readonly<Record<string, unknown>>;
   readonly token: string;
-  readonly answer: Answer;
+  readonly answer: VisitorAnswer;
 }
 
 /** What the operator expects of a file, unless it is simply valid. */
@@ -46,7 +46,7 @@ export interface Expectation {
 }
 
 /** A file that the operator has saved. */
-export interface SavedFile extends Version, Expectation {
+export interface SavedFile extends ConfigVersion, Expectation {
   /** When it was saved, in milliseconds since the Unix epoch. */
   readonly savedAt: number;
   /** The number of lines that the log had at that time. */
@@ -122,13 +122,13 @@ export class Operator implements AsyncDisposable {
   }
 
   /** Returns a valid version that differs from all files so far. */
-  nextVersion(): Version {
+  nextVersion(): ConfigVersion {
     return versionOf(this.site, this.files.length);
   }
 
   /** Saves a version, or `content` in its place. The file watcher then reloads by itself. */
   save(
-    version: Version,
+    version: ConfigVersion,
     expectation: Expectation = {},
     content: object | string = version.config,
   ): void {
@@ -165,7 +165,7 @@ export class Operator implements AsyncDisposable {
   }
 
   /** Sends the request of a new visitor, on a new connection and with a full TLS handshake. */
-  async visit(): Promise<Answer> {
+  async visit(): Promise<VisitorAnswer> {
     const request = get(`https://127.0.0.1:${this.site.port}/`, {
       agent: false,
       rejectUnauthorized: false,
@@ -194,7 +194,10 @@ export class Operator implements AsyncDisposable {
   }
 }
 
-function versionOf({ workers, port, redirectPort, certificates }: Site, number: number): Version {
+function versionOf(
+  { workers, port, redirectPort, certificates }: Site,
+  number: number,
+): ConfigVersion {
   const name = `v${number}`;
   const token = `the-admin-token-of-${name}`;
   const certificate = certificates[number % certificates.length];

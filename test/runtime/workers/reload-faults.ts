@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { seededRandom } from '../../../src/base/random.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { copyDatabase, reload } from './controls.ts';
-import type { Expectation, Version } from './operator.ts';
+import type { ConfigVersion, Expectation } from './operator.ts';
 import { Operator } from './operator.ts';
 import { checkInstance, checkReloadLog } from './reload-faults-checker.ts';
 import { workersOf } from './worker-pids.ts';
@@ -179,7 +179,7 @@ async function changeUntilRestart(operator: Operator, setting: string, value: un
 }
 
 /** Returns a copy of a version with one other value. `setting` is `key` or `section.key`. */
-function withSetting(version: Version, setting: string, value: unknown): Version {
+function withSetting(version: ConfigVersion, setting: string, value: unknown): ConfigVersion {
   const [first = '', second] = setting.split('.');
   const { config } = version;
   const changed = second === undefined ? value : { ...(config[first] as object), [second]: value };
@@ -205,7 +205,7 @@ async function reloadAgain(operator: Operator): Promise<void> {
  */
 async function stallReload(
   operator: Operator,
-  version: Version,
+  version: ConfigVersion,
   expectation?: Expectation,
 ): Promise<number> {
   const frozen = operator.pickWorker();

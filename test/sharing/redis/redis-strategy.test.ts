@@ -6,7 +6,11 @@ import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
 import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
-import { check, strategyConformance, WINDOWED } from '../../support/conformance/strategy.ts';
+import {
+  check,
+  strategyConformance,
+  WINDOWED_POLICIES,
+} from '../../support/conformance/strategy.ts';
 import type { StrategyOptions, TestGateway } from '../../support/instances/redis-strategies.ts';
 import {
   forever,
@@ -215,7 +219,7 @@ describe('keys in Redis', () => {
     await using redis = await startRedis();
     await using instance = await instanceOn(redis);
     const short: string[] = [];
-    for (const policy of [...WINDOWED, PERMIT]) {
+    for (const policy of [...WINDOWED_POLICIES, PERMIT]) {
       for (const periodMs of [50, 60_000]) {
         const period =
           policy.algorithm === 'concurrency' ? { permitTtlMs: periodMs } : { windowMs: periodMs };

@@ -6,7 +6,7 @@ import { seededRandom } from '../../../src/base/random.ts';
 import { DAY_MS } from '../../../src/base/units.ts';
 import { NotExecutedError } from '../../../src/base/vocabulary/store-errors.ts';
 import { FAILURE_RETRY_MS } from '../../../src/sharing/strategy.ts';
-import { SETTLED_MS, TIMEOUT_MS, VirtualCluster } from './virtual-cluster.ts';
+import { CLUSTER_TIMEOUT_MS, SETTLED_MS, VirtualCluster } from './virtual-cluster.ts';
 
 const HOUR_MS = 3_600_000;
 const SLIDING: Policy = { algorithm: 'sliding-window', limit: 90, windowMs: HOUR_MS };
@@ -212,7 +212,7 @@ describe('a reservation', () => {
   it('is refunded if the primary replies while its substitute is still asked', async () => {
     const cluster = await VirtualCluster.start();
     const client = cluster.client(TOKENS, { cost: 400 });
-    cluster.home.replyMs = TIMEOUT_MS + 10;
+    cluster.home.replyMs = CLUSTER_TIMEOUT_MS + 10;
     cluster.substituteShardOf(client).replyMs = 50;
     const decision = await cluster.decide(0, client);
     assert.ok(decision.substitute);
@@ -259,7 +259,7 @@ describe('a token bucket', () => {
     const cluster = await VirtualCluster.start();
     const client = cluster.client({ ...BUCKET, windowMs: DAY_MS });
     const decision = await cluster.decide(0, client);
-    cluster.home.replyMs = TIMEOUT_MS + 10;
+    cluster.home.replyMs = CLUSTER_TIMEOUT_MS + 10;
     await cluster.decide(0, client);
     cluster.home.replyMs = 1;
 
@@ -286,7 +286,7 @@ describe('shares decide', () => {
     const cluster = await VirtualCluster.start();
     const client = cluster.client(QUOTA);
     cluster.home.crash();
-    cluster.substituteShardOf(client).replyMs = TIMEOUT_MS + 10;
+    cluster.substituteShardOf(client).replyMs = CLUSTER_TIMEOUT_MS + 10;
     const late = await cluster.decide(0, client);
     assert.deepEqual([late.allowed, late.substitute], [true, undefined]);
 
@@ -342,7 +342,10 @@ describe('if all primaries hang, a decision', () => {
   it('takes two timeouts, and sends no check twice to one counter', async () => {
     const cluster = await hung();
     const client = cluster.client(QUOTA);
-    assert.equal(await waitOf(cluster, cluster.instance(0).reserve([client])), 2 * TIMEOUT_MS);
+    assert.equal(
+      await waitOf(cluster, cluster.instance(0).reserve([client])),
+      2 * CLUSTER_TIMEOUT_MS,
+    );
 
     await cluster.recover();
     const calls = cluster.shards.flatMap((shard) => shard.calls);
@@ -355,12 +358,15 @@ describe('if all primaries hang, a decision', () => {
     const cluster = await hung();
     const own = cluster.client(QUOTA, { granularity: 'client' });
     const shared = cluster.client(QUOTA, { granularity: 'shared' });
-    assert.equal(await waitOf(cluster, cluster.instance(0).reserve([own, shared])), 2 * TIMEOUT_MS);
+    assert.equal(
+      await waitOf(cluster, cluster.instance(0).reserve([own, shared])),
+      2 * CLUSTER_TIMEOUT_MS,
+    );
   });
 
   it('keeps the deadline of its caller', async () => {
     const cluster = await hung();
-    for (const budgetMs of [20, TIMEOUT_MS + 20]) {
+    for (const budgetMs of [20, CLUSTER_TIMEOUT_MS + 20]) {
       const deadline = cluster.clock.monotonic() + budgetMs;
       const decided = cluster.instance(0).reserve([cluster.client(QUOTA)], deadline);
       assert.equal(await waitOf(cluster, decided), budgetMs);

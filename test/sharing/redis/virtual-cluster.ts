@@ -20,7 +20,7 @@ import { check } from '../../support/conformance/strategy.ts';
 import { RedisData } from '../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
-export const TIMEOUT_MS = 100;
+export const CLUSTER_TIMEOUT_MS = 100;
 /** Covers the next probe or watermark, and a recovery. */
 export const SETTLED_MS = 4_000;
 
@@ -121,7 +121,7 @@ export class VirtualCluster {
       store: new RedisStore(this.#runner, KEYS),
       instance: `instance-${number}`,
       liveInstances: () => instances,
-      timeoutMs: TIMEOUT_MS,
+      timeoutMs: CLUSTER_TIMEOUT_MS,
       telemetry: {
         ...silentTelemetry,
         counterRestored: () => void reported.restored++,
@@ -199,7 +199,7 @@ export class VirtualCluster {
       const nextAt = this.clock.now() + gapMs;
       const reservation = await this.reserve(instances[i % instances.length] ?? 0, client);
       if (reservation.allowed) allowed += 1;
-      await this.pass(nextAt - this.clock.now(), TIMEOUT_MS / 2);
+      await this.pass(nextAt - this.clock.now(), CLUSTER_TIMEOUT_MS / 2);
     }
     return allowed;
   }

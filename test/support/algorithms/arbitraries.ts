@@ -4,7 +4,7 @@ import type { WindowedPolicy, WindowedState } from '../../../src/algorithms/poli
 import { ALGORITHM_NAMES, ALGORITHMS, algorithmOf } from '../../../src/algorithms/registry.ts';
 import type { Rate } from '../../../src/base/vocabulary/rates.ts';
 import type { Step } from './history.ts';
-import { stateOf, textOf } from './history.ts';
+import { stateOf, textOfState } from './history.ts';
 
 const MAX = Number.MAX_SAFE_INTEGER;
 /** A sliding window stores units in four bytes and times in six. */
@@ -173,7 +173,7 @@ function stepsOf(first: WindowedPolicy, start: number, events: readonly Event[])
       policy = reloaded(policy, event);
     } else if (event.kind === 'set') {
       state = arbitraryState(policy, event, now);
-      steps.push({ op: 'set', policy, now, text: textOf(policy, state) });
+      steps.push({ op: 'set', policy, now, text: textOfState(policy, state) });
       continue;
     } else if (event.kind === 'refund') {
       const one = charges[Math.floor(event.fraction * charges.length)];

@@ -49,7 +49,7 @@ export function replay(steps: readonly Step[]): string[] {
       result = `${allowed ? 'yes' : 'no'} ${remaining} ${retryAfterMs} ${resetMs}`;
       if (allowed) state = next;
     }
-    return `${result} ${state === undefined ? '-' : textOf(policy, state)}`;
+    return `${result} ${state === undefined ? '-' : textOfState(policy, state)}`;
   });
 }
 
@@ -57,7 +57,7 @@ export function replay(steps: readonly Step[]): string[] {
  * A state in the text format of Redis. Sliding windows are binary there; here they are `s:` and
  * each entry as time=units, from the oldest to the newest.
  */
-export function textOf(policy: WindowedPolicy, state: WindowedState): string {
+export function textOfState(policy: WindowedPolicy, state: WindowedState): string {
   if (!('entries' in state))
     return [algorithmOf(policy).luaArguments(policy)[0], ...Object.values(state)].join(':');
   const log = [...state.entries.slice(state.first, state.end), state.last, state.current];

@@ -26,7 +26,7 @@ export function openPool(t: TestContext, origin: string): Http2Pool {
 }
 
 /** Sends a GET with `bytes` of padding. Resolves with `served`, or with its failure. */
-export function send(pool: UpstreamClient, bytes: number): Promise<string> {
+export function sendPadded(pool: UpstreamClient, bytes: number): Promise<string> {
   const request: UpstreamRequest = {
     method: 'GET',
     target: '/',

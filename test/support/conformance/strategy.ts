@@ -20,7 +20,7 @@ const NUMBERS = {
   permitTtlMs: 30_000,
 };
 /** One for each algorithm with a counter. */
-export const WINDOWED: readonly Policy[] = [
+export const WINDOWED_POLICIES: readonly Policy[] = [
   ...ALGORITHM_NAMES.flatMap((name): readonly Policy[] =>
     ALGORITHMS[name].policies(NUMBERS),
   ).filter((policy) => 'windowMs' in policy),
@@ -95,7 +95,7 @@ export function strategyConformance(
       assert.equal((await strategy.peek(c)).remaining, expected);
     };
 
-    for (const policy of WINDOWED) {
+    for (const policy of WINDOWED_POLICIES) {
       const label = policy.algorithm;
 
       it(`${label}: allows exactly the limit, then returns a retry time`, async () => {
@@ -327,7 +327,7 @@ export function strategyConformance(
     });
 
     it('charges all checks of a group or none', async () => {
-      const [fixed, , , bucket] = WINDOWED;
+      const [fixed, , , bucket] = WINDOWED_POLICIES;
       assert.ok(fixed && bucket);
       const wide = check(fixed);
       const narrow = check({ ...bucket, limit: 1, burst: 1 } as Policy);
@@ -342,7 +342,7 @@ export function strategyConformance(
     });
 
     it('shadow checks never deny a group, and are charged only if they are allowed', async () => {
-      const [sliding, fixed] = WINDOWED;
+      const [sliding, fixed] = WINDOWED_POLICIES;
       assert.ok(fixed && sliding);
       const enforced = check(fixed);
       const shadow = check({ ...sliding, limit: 1 } as Policy, { shadow: true });
@@ -361,7 +361,7 @@ export function strategyConformance(
 
     if (!concurrency) {
       it('throws for concurrency, without charging the other checks', async () => {
-        const [fixed] = WINDOWED;
+        const [fixed] = WINDOWED_POLICIES;
         assert.ok(fixed);
         const other = check(fixed);
         await assert.rejects(async () => strategy.reserve([other, check(CONCURRENCY)]));
@@ -402,7 +402,7 @@ export function strategyConformance(
       });
 
       it('acquires no permit for a denied group', async () => {
-        const [fixed] = WINDOWED;
+        const [fixed] = WINDOWED_POLICIES;
         assert.ok(fixed);
         const full = check({ ...fixed, limit: 1 } as Policy);
         await send(full);

@@ -14,14 +14,14 @@ export const GUIDES = {
 } as const;
 
 /** The file as a reader has it after one step. */
-export interface Step {
+export interface GuideStep {
   /** The heading of the step, without its number. */
   readonly title: string;
   readonly text: string;
 }
 
 /** Returns the steps of a guide that change its file. A step has a heading such as `## 2. Ban`. */
-export function readSteps(guide: string): readonly Step[] {
+export function readSteps(guide: string): readonly GuideStep[] {
   return readSections(guide).flatMap((section) => {
     const title = /^\d+\. (.+)$/.exec(section.title)?.[1];
     if (title === undefined) return [];
@@ -32,7 +32,7 @@ export function readSteps(guide: string): readonly Step[] {
 }
 
 /** Returns the steps from the one with this title on, which must all keep its promises. */
-export function readStepsFrom(title: string, guide: string): readonly Step[] {
+export function readStepsFrom(title: string, guide: string): readonly GuideStep[] {
   const steps = readSteps(guide);
   const first = steps.findIndex((step) => step.title === title);
   if (first < 0) throw new Error(`${guide} has no step "${title}" with a file`);

@@ -21,7 +21,7 @@ export interface Block {
   readonly line: number;
 }
 
-export interface Link {
+export interface MarkdownLink {
   readonly target: string;
   readonly line: number;
 }
@@ -43,14 +43,14 @@ interface Section {
 interface ListItem {
   /** The text of the paragraph, without markup. */
   readonly text: string;
-  readonly links: readonly Link[];
+  readonly links: readonly MarkdownLink[];
 }
 
 export interface Page {
   /** Relative to the repository. */
   readonly path: string;
   readonly blocks: readonly Block[];
-  readonly links: readonly Link[];
+  readonly links: readonly MarkdownLink[];
   readonly headings: readonly Heading[];
   readonly listItems: readonly ListItem[];
   readonly anchors: ReadonlySet<string>;
@@ -121,7 +121,7 @@ function blocksUnder(start: Heading, { headings, blocks }: Page): Block[] {
 
 export function parsePage(path: string, text: string): Page {
   const blocks: Block[] = [];
-  const links: Link[] = [];
+  const links: MarkdownLink[] = [];
   const headings: Heading[] = [];
   const listItems: ListItem[] = [];
   const rows: string[][] = [];
@@ -154,8 +154,8 @@ export function parsePage(path: string, text: string): Page {
 }
 
 /** Returns the links and images of a paragraph, a heading or a cell. */
-function linksIn(token: Token, firstLine: number): Link[] {
-  const links: Link[] = [];
+function linksIn(token: Token, firstLine: number): MarkdownLink[] {
+  const links: MarkdownLink[] = [];
   let line = firstLine;
   for (const child of token.children ?? []) {
     if (isLineBreak(child)) line++;

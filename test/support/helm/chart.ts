@@ -144,7 +144,7 @@ export function container(rendered: Rendered): unknown {
 }
 
 /** The configuration file of the instances. */
-export function configOf(rendered: Rendered): string {
+export function renderedConfig(rendered: Rendered): string {
   const texts = rendered.manifests.map((each) => at(each, 'data', 'sluice.yaml'));
   return String(texts.find((text) => text !== undefined));
 }

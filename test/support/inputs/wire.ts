@@ -12,7 +12,7 @@ export function bytes(...parts: readonly Bytes[]): Buffer {
 }
 
 /** Joins the results of `count` calls of `make`. */
-export function times(count: number, make: (index: number) => Buffer): Buffer {
+export function concatTimes(count: number, make: (index: number) => Buffer): Buffer {
   return Buffer.concat(Array.from({ length: count }, (_, index) => make(index)));
 }
 
@@ -42,7 +42,12 @@ export const FRAME = {
 
 export const FLAG = { none: 0, ack: 1, endStream: 1, endHeaders: 4 } as const;
 
-export function frame(type: number, flags: number, stream: number, payload: Bytes = ''): Buffer {
+export function frameBytes(
+  type: number,
+  flags: number,
+  stream: number,
+  payload: Bytes = '',
+): Buffer {
   const head = Buffer.alloc(9);
   const content = bytes(payload);
   head.writeUIntBE(content.length, 0, 3);
@@ -53,7 +58,7 @@ export function frame(type: number, flags: number, stream: number, payload: Byte
 }
 
 /** Returns the header block of an HTTP/2 request, from the static table of HPACK (RFC 7541). */
-export function headerBlock(method: 'GET' | 'POST', path: string): Buffer {
+export function staticHeaderBlock(method: 'GET' | 'POST', path: string): Buffer {
   const methodField = [method === 'GET' ? 0x82 : 0x83];
   const schemeField = [0x86];
   const pathField = bytes([4, path.length], path);

@@ -53,7 +53,7 @@ type Content = Readonly<Record<string, { readonly schema: object }>>;
 
 const LOOPBACK = { host: '127.0.0.1', port: 0 };
 
-export const LIMIT: LimitSummary = {
+export const LIMIT_SUMMARY: LimitSummary = {
   name: 'per-client',
   key: ['header:x-api-key|ip'],
   rates: ['100/1m'],
@@ -70,8 +70,10 @@ const CONFIG = readConfig({
   trustedProxies: ['10.0.0.0/24'],
   block: ['192.0.2.0/24'],
   customers: 'header:x-customer',
-  routes: [{ respond: {}, limits: [LIMIT.name] }],
-  limits: { [LIMIT.name]: { key: 'ip', rate: '100/1m', plans: { pro: { rate: '1000/1m' } } } },
+  routes: [{ respond: {}, limits: [LIMIT_SUMMARY.name] }],
+  limits: {
+    [LIMIT_SUMMARY.name]: { key: 'ip', rate: '100/1m', plans: { pro: { rate: '1000/1m' } } },
+  },
 });
 
 function readConfig(file: object): Config {
@@ -122,10 +124,11 @@ export async function startAdminOnly({
     },
     keys: () => Object.assign(new KeyAdmin(new Map()), WITHOUT_COUNTERS, keys),
     records: new Records(systemClock),
-    recordId: (limit, key) => (limit === LIMIT.name ? { kind: 'override', limit, key } : undefined),
+    recordId: (limit, key) =>
+      limit === LIMIT_SUMMARY.name ? { kind: 'override', limit, key } : undefined,
     config: () => CONFIG,
     readiness: () => ({ ready: true, reasons: [] }),
-    limits: () => [LIMIT],
+    limits: () => [LIMIT_SUMMARY],
     explain: async ({ method, headers, clientIp }) => ({
       method,
       host: headers['host'] ?? 'api.example.com',

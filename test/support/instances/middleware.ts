@@ -95,7 +95,7 @@ function serving(build: Build) {
   };
 }
 
-export const FRAMEWORKS = {
+export const MIDDLEWARE_FRAMEWORKS = {
   Express: serving(withExpress),
   Fastify: serving(withFastify),
   Hono: serving(withHono),

@@ -3,7 +3,7 @@
  * unless a period is marked as incomplete.
  */
 import type { PlayedHistory } from './play-history.ts';
-import { addressOf } from './play-history.ts';
+import { addressOfClient } from './play-history.ts';
 
 /** Returns the violated guarantees, one sentence for each. */
 export function* violationsOfUsage({ usage, requests }: PlayedHistory): Generator<string> {
@@ -12,7 +12,7 @@ export function* violationsOfUsage({ usage, requests }: PlayedHistory): Generato
   for (const [client, ofClient] of Map.groupBy(requests, (request) => request.client)) {
     const ended = ofClient.filter(({ settledAt }) => Number.isFinite(settledAt));
     const used = ended.reduce((sum, { units }) => sum + units, 0);
-    const rows = usage.rows.filter(([key]) => key.endsWith(addressOf(client)));
+    const rows = usage.rows.filter(([key]) => key.endsWith(addressOfClient(client)));
     const billed = rows.reduce((sum, [, units]) => sum + units, 0);
 
     const what = `usage of client ${client}: ${billed} units instead of ${used}`;

@@ -9,7 +9,7 @@ import type { Dice, DrawOptions } from './draw-history.ts';
 import { diceOf } from './draw-history.ts';
 import { DELAYS, isUnrestricted } from './draw-quota.ts';
 import type { Disturbance, History, HistoryEvent, RequestEvent } from './history.ts';
-import { addressOf } from './play-history.ts';
+import { addressOfClient } from './play-history.ts';
 
 /** What the requests of all clients depend on. Times are in milliseconds. */
 interface Setting {
@@ -123,7 +123,7 @@ export function endOf(failure: Disturbance): number {
 function clientOnFirstNode(skipped: number): number {
   let left = skipped;
   for (let client = 0; ; client++) {
-    const isOnFirstNode = hashSlot(addressOf(client)) % NODES === 0;
+    const isOnFirstNode = hashSlot(addressOfClient(client)) % NODES === 0;
     if (isOnFirstNode && left-- === 0) return client;
   }
 }

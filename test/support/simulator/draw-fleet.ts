@@ -8,7 +8,7 @@ import { DELAYS, isUnrestricted } from './draw-quota.ts';
 import type { Disturbance, History, HistoryEvent } from './history.ts';
 
 /** A fleet that starts together, and perhaps grows. */
-export interface Fleet {
+export interface DrawnFleet {
   readonly seed: number;
   readonly sharing: string;
   readonly onFailure: string;
@@ -68,7 +68,10 @@ export function drawFleet(seed: number, options: DrawOptions = {}): History | un
  * Returns the history of a fleet. Clients send requests while it starts and grows, and finally
  * more than their quota.
  */
-export function fleetHistory(fleet: Fleet, disturbances: readonly Disturbance[] = []): History {
+export function fleetHistory(
+  fleet: DrawnFleet,
+  disturbances: readonly Disturbance[] = [],
+): History {
   const { seed, sharing, onFailure, first, instances } = fleet;
   const dice = diceOf(seed);
   const setting = { instances, quota: FLEET_QUOTA };

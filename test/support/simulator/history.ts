@@ -152,7 +152,7 @@ export function longestCheckMs({ nodes }: History): number {
  *
  * @throws Error if the configuration is invalid.
  */
-export function configOf(
+export function configOfHistory(
   {
     instances,
     nodes,

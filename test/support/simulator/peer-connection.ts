@@ -54,7 +54,7 @@ export interface Route<Target extends Process> {
 }
 
 /** A message on its way to a peer. */
-export interface Message<Target> {
+export interface PeerMessage<Target> {
   /** Its size, including the envelope. */
   readonly bytes: number;
   /** The true time at which it was sent. */
@@ -103,7 +103,7 @@ export class PeerConnection<Target extends Process> {
     this.#route = route;
   }
 
-  send(message: Message<Target>): void {
+  send(message: PeerMessage<Target>): void {
     const session = this.#openSession();
     if (session === undefined) {
       this.#queue.add(message);
@@ -306,14 +306,14 @@ export class PeerConnection<Target extends Process> {
 
 /** Messages that are not written yet. The oldest are dropped if there are too many bytes. */
 class MessageQueue<Target> {
-  readonly messages: Message<Target>[] = [];
+  readonly messages: PeerMessage<Target>[] = [];
   #bytes = 0;
 
   get isEmpty(): boolean {
     return this.messages.length === 0;
   }
 
-  add(message: Message<Target>): void {
+  add(message: PeerMessage<Target>): void {
     this.messages.push(message);
     this.#bytes += FRAME_HEAD + message.bytes;
     this.#dropWhile(() => this.#bytes > MAX_QUEUE_BYTES);
@@ -323,7 +323,7 @@ class MessageQueue<Target> {
     this.#dropWhile(({ sentAt }) => now - sentAt >= MAX_QUEUE_AGE_MS);
   }
 
-  #dropWhile(isDropped: (oldest: Message<Target>) => boolean): void {
+  #dropWhile(isDropped: (oldest: PeerMessage<Target>) => boolean): void {
     for (let [oldest] = this.messages; oldest && isDropped(oldest); [oldest] = this.messages) {
       this.messages.shift();
       this.#bytes -= FRAME_HEAD + oldest.bytes;

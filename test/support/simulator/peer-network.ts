@@ -14,7 +14,7 @@ import { envelopeBytes } from '../../../src/extensions/peers/wire/envelope.ts';
 import { MAX_CLOCK_GAP_MS } from '../../../src/extensions/peers/wire/replay-guard.ts';
 import type { History } from './history.ts';
 import type { InstanceClock } from './instance-clock.ts';
-import type { Message } from './peer-connection.ts';
+import type { PeerMessage } from './peer-connection.ts';
 import { PeerConnection, RETRANSMIT_MS } from './peer-connection.ts';
 import type { World } from './world.ts';
 
@@ -48,7 +48,7 @@ type Firewall = (from: number, to: number) => boolean;
 
 interface Datagram {
   readonly to: number;
-  readonly message: Message<PeerProcess>;
+  readonly message: PeerMessage<PeerProcess>;
 }
 
 /** Datagrams arrive at multiples of this time, so that many of them are one event. */

@@ -16,13 +16,13 @@ import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
 import { loadSharing } from '../../../src/runtime/limiter/instance-limiter.ts';
 import { Disks } from './disks.ts';
 import type { Disturbance, History, Limits, RequestEvent } from './history.ts';
-import { configOf, retrySecondsOf } from './history.ts';
+import { configOfHistory, retrySecondsOf } from './history.ts';
 import { Instance } from './instance.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
 import { PeerNetwork } from './peer-network.ts';
 import { PeerRegistry } from './peer-registry.ts';
 import type { RedisNode } from './redis-node.ts';
-import { Upstream } from './upstream.ts';
+import { SimulatedUpstream } from './upstream.ts';
 import { World } from './world.ts';
 
 /** What happened to a request. Times are in milliseconds, infinite if it did not happen. */
@@ -99,17 +99,17 @@ const TIME_SLICE_MS = 5;
 
 /** The modules of the sharing strategies. Importing them takes real time. */
 type Modules = Awaited<ReturnType<typeof loadSharing>>;
-const loading = loadSharing(configOf({ instances: 1, nodes: 1 }, {}), false, systemClock);
+const loading = loadSharing(configOfHistory({ instances: 1, nodes: 1 }, {}), false, systemClock);
 
 /** The address of a client. */
-export function addressOf(client: number): string {
+export function addressOfClient(client: number): string {
   const host = client + 1;
   return `10.0.${host >> 8}.${host & 255}`;
 }
 
 /** The record that blocks a client. */
 export function recordOf(client: number): ClientRecordId<'block'> {
-  return { kind: 'block', client: `ip=${addressOf(client)}` };
+  return { kind: 'block', client: `ip=${addressOfClient(client)}` };
 }
 
 /**
@@ -158,7 +158,7 @@ class Player {
   readonly #history: History;
   readonly #modules: Modules;
   readonly #world: World;
-  readonly #upstream: Upstream;
+  readonly #upstream: SimulatedUpstream;
   readonly #peers: SimulatedPeers | undefined;
   readonly #disks: Disks | undefined;
   readonly #instances: Instance[] = [];
@@ -174,8 +174,8 @@ class Player {
     this.#history = history;
     this.#modules = modules;
     this.#world = new World({ ...history, trace });
-    this.#upstream = new Upstream(this.#world.clock, history.upstream);
-    const config = configOf(history, history.limits);
+    this.#upstream = new SimulatedUpstream(this.#world.clock, history.upstream);
+    const config = configOfHistory(history, history.limits);
     this.#peers = history.peers && {
       network: new PeerNetwork(this.#world, {
         ...history.peers,
@@ -297,7 +297,7 @@ class Player {
       fallback: (limit) => request.fallbacks.add(limit),
     };
     instance.clock.receive(() => {
-      const decision = instance.decide(addressOf(client), cost, trace, connection.signal);
+      const decision = instance.decide(addressOfClient(client), cost, trace, connection.signal);
       const decided = (decision: RequestDecision): void => this.#decided(request, decision, event);
       if (decision instanceof Promise) this.#watch(decision.then(decided));
       else decided(decision);
@@ -425,7 +425,7 @@ class Player {
         instance?.clock.stepWall(event.by);
         break;
       case 'evict':
-        node?.data.delete(addressOf(event.client));
+        node?.data.delete(addressOfClient(event.client));
         break;
       case 'flush':
         node?.data.delete();
@@ -527,7 +527,7 @@ class Player {
   }
 
   #reload(limits: Limits): void {
-    const config = configOf(this.#history, limits);
+    const config = configOfHistory(this.#history, limits);
     this.#configs.push({ from: this.#now, config });
     for (const each of this.#instances) if (!each.clock.isDead) each.reload(config);
   }
@@ -574,7 +574,7 @@ class Player {
     const action: PlayedAction = { limit, client, from: this.#now, to: NEVER };
     (event.do === 'read' ? this.#reads : this.#resets).push(action);
     const { keys } = instance.limiter.limits;
-    const address = addressOf(client);
+    const address = addressOfClient(client);
     const done = (counters?: readonly KeyCounterView[]): void => {
       action.to = this.#now;
       action.counters = counters?.map((counter) => {

@@ -6,7 +6,7 @@
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { endOfWindow, mayLoseCharges } from './check-history.ts';
 import type { Disturbance, History, HistoryEvent, RequestEvent } from './history.ts';
-import { configOf, TIMEOUT_MS } from './history.ts';
+import { configOfHistory, TIMEOUT_MS } from './history.ts';
 import type { PlayedHistory, PlayedRequest } from './play-history.ts';
 
 /** The part of its limit that the client uses. */
@@ -148,7 +148,7 @@ function isDisturbance(event: HistoryEvent): event is Disturbance {
 function limitsOf(history: History): readonly LimitConfig[] {
   const reloaded = history.events.flatMap((event) => (event.do === 'reload' ? [event.limits] : []));
   return [history.limits, ...reloaded].flatMap((limits) => [
-    ...configOf(history, limits).limits.values(),
+    ...configOfHistory(history, limits).limits.values(),
   ]);
 }
 

@@ -34,7 +34,7 @@ interface Job {
 const REJECTION_MS = 20;
 
 /** An application or a provider. Like most servers, it keeps working for a client that has left. */
-export class Upstream {
+export class SimulatedUpstream {
   readonly #clock: Clock;
   readonly #rate: UpstreamOptions['rate'];
   readonly #backlog: Job[] = [];

@@ -8,10 +8,10 @@ import { createServer as createTlsServer } from 'node:tls';
 import type { KeyPair } from '../inputs/certificates.ts';
 
 /** The replies are those of the server, after the TLS handshake. */
-export type Step = 'accept' | 'handshake' | 'first reply' | 'second reply';
+export type ConnectionStep = 'accept' | 'handshake' | 'first reply' | 'second reply';
 
 export interface Fault {
-  readonly step: Step;
+  readonly step: ConnectionStep;
   /** `delay` continues after a second. `alert` sends a TLS record that the client rejects. */
   readonly action: 'none' | 'stall' | 'delay' | 'reset' | 'alert';
   /** Replaces the certificate of the front. */
@@ -45,7 +45,7 @@ export interface TlsFront extends AsyncDisposable {
 /** Longer than the timeouts of commands, and shorter than the timeouts of connecting. */
 const DELAY_MS = 1_000;
 const FATAL_ALERT = Buffer.from([21, 3, 3, 0, 2, 2, 50]);
-const REPLY_STEPS: readonly Step[] = ['first reply', 'second reply'];
+const REPLY_STEPS: readonly ConnectionStep[] = ['first reply', 'second reply'];
 
 /** Listens on a free port of 127.0.0.1. */
 export async function startTlsFront(options: TlsFrontOptions): Promise<TlsFront> {
@@ -116,7 +116,7 @@ export async function startTlsFront(options: TlsFrontOptions): Promise<TlsFront>
 /** Sends the encrypted bytes of one connection to the client, and applies the fault to them. */
 class FaultyOutput {
   /** The step to which the next bytes belong. */
-  step: Step | undefined = 'handshake';
+  step: ConnectionStep | undefined = 'handshake';
   readonly #client: Socket;
   readonly #onFailed: () => void;
   /** Undefined once it has been applied. */

@@ -4,7 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
-import { configOf } from '../../../test/support/simulator/history.ts';
+import { configOfHistory } from '../../../test/support/simulator/history.ts';
 import { readBusiestPeriod } from '../busiest-period.ts';
 import { simulate } from '../simulate.ts';
 
@@ -33,7 +33,7 @@ async function ratesOf(limit: object, earlier: readonly number[]) {
   ];
   writeFileSync(log, lines.join(''));
   const { rates } = await readBusiestPeriod({
-    config: configOf({ instances: 1, nodes: 0 }, { limit }),
+    config: configOfHistory({ instances: 1, nodes: 0 }, { limit }),
     logs: [log],
     pattern: undefined,
     host: undefined,

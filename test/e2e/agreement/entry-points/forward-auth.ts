@@ -1,12 +1,12 @@
 /** Forward auth: another proxy describes each request, and asks whether to allow it. */
 import { decideForProxy } from '../../../../src/extensions/forward-auth/forward-auth.ts';
-import { configOf } from '../settings.ts';
+import { configOfSettings } from '../settings.ts';
 import type { Answer, Play } from './entry-point.ts';
 import { answerOf, described } from './entry-point.ts';
 import { withInstance } from './test-instance.ts';
 
 export const playForwardAuth: Play = (settings, requests) =>
-  withInstance(configOf(settings), async ({ plane: { gateway, limiter }, moveTo }) => {
+  withInstance(configOfSettings(settings), async ({ plane: { gateway, limiter }, moveTo }) => {
     const answers: Answer[] = [];
     for (const request of requests) {
       moveTo(request);

@@ -9,7 +9,7 @@ import type { KeyLimiter } from '../../../../src/library/engine.ts';
 import { RequestLimiter } from '../../../../src/library/request-limiter.ts';
 import { UntrustedProxies } from '../../../../src/request/untrusted-proxies.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
-import { configOf } from '../settings.ts';
+import { configOfSettings } from '../settings.ts';
 import type { Answer, Play } from './entry-point.ts';
 import { answerOf, described } from './entry-point.ts';
 import type { TestInstance } from './test-instance.ts';
@@ -43,7 +43,7 @@ export const playMiddleware: Play = async (settings, requests) => {
   const names = settings.uses.map(({ limit }) => limit);
   if (names.length === 0) return requests.map(() => answerOf(200, []));
 
-  return withInstance(configOf(settings), async (instance) => {
+  return withInstance(configOfSettings(settings), async (instance) => {
     const check = checkOf(instance, names);
     const answers: Answer[] = [];
     for (const request of requests) {

@@ -10,7 +10,7 @@ import type { Explanation } from '../../../../src/limiter/deciding/request-decis
 import type { TimedRequest } from '../drawn-requests.ts';
 import { HOST, headersOf, TRUSTED_PROXY } from '../drawn-requests.ts';
 import type { Settings } from '../settings.ts';
-import { configOf, USAGE_PATH } from '../settings.ts';
+import { configOfSettings, USAGE_PATH } from '../settings.ts';
 import type { Answer, Play } from './entry-point.ts';
 import { answerOf } from './entry-point.ts';
 import { withInstance } from './test-instance.ts';
@@ -23,7 +23,7 @@ export interface Quota {
 }
 
 /** A running proxy. Each method first lets time pass until its request arrives. */
-export interface RunningProxy {
+export interface TimedProxy {
   /** The milliseconds since the start. */
   elapsedMs(): number;
   send(request: TimedRequest): Promise<Answer>;
@@ -35,15 +35,15 @@ export interface RunningProxy {
 /** Runs `use` with a new proxy and an upstream that responds with 200, and closes them. */
 export async function withProxy<T>(
   settings: Settings,
-  use: (proxy: RunningProxy) => Promise<T>,
+  use: (proxy: TimedProxy) => Promise<T>,
 ): Promise<T> {
   await using upstream = createServer({ keepAliveTimeout: 0 }, (_, response) => response.end());
   await once(upstream.listen(0, '127.0.0.1'), 'listening');
   const { port } = upstream.address() as AddressInfo;
-  return await withGateway(configOf(settings, `http://127.0.0.1:${port}`), use);
+  return await withGateway(configOfSettings(settings, `http://127.0.0.1:${port}`), use);
 }
 
-function withGateway<T>(config: Config, use: (proxy: RunningProxy) => Promise<T>): Promise<T> {
+function withGateway<T>(config: Config, use: (proxy: TimedProxy) => Promise<T>): Promise<T> {
   return withInstance(config, async ({ plane, clock, moveTo, finish }) => {
     const { host, port } = await plane.listen();
     const agent = new Agent({ keepAlive: true, maxSockets: 1 });

@@ -4,7 +4,7 @@ import { ReplayTime } from '../../../../src/extensions/replay/replay-time.ts';
 import type { ReplayDecision } from '../../../../src/extensions/replay/virtual-instance.ts';
 import { VirtualInstance } from '../../../../src/extensions/replay/virtual-instance.ts';
 import { HOST, headersOf, TRUSTED_PROXY } from '../drawn-requests.ts';
-import { configOf, REROUTED, ROUTE } from '../settings.ts';
+import { configOfSettings, REROUTED, ROUTE } from '../settings.ts';
 import type { Answer, Play } from './entry-point.ts';
 import { START_MS } from './test-instance.ts';
 
@@ -25,7 +25,7 @@ function fateIn({ route, denied, isMalformed, isBlocked }: ReplayDecision): Fate
 export const playReplay: Play<Fate> = async (settings, requests) => {
   const time = new ReplayTime();
   await time.moveTo(START_MS);
-  const instance = new VirtualInstance({ config: configOf(settings), time, host: HOST });
+  const instance = new VirtualInstance({ config: configOfSettings(settings), time, host: HOST });
 
   const fates: Fate[] = [];
   for (const request of requests) {

@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import type { LimitExplanation } from '../../../../src/limiter/deciding/request-decision.ts';
 import type { TimedRequest } from '../drawn-requests.ts';
-import type { History, Observation } from '../history.ts';
+import type { AgreementHistory, Observation } from '../history.ts';
 
 /**
  * Throws if a history breaks the law. Returns the number of requests that it has checked, so that a
  * law whose exceptions cover everything is noticed.
  */
-export type Law = (history: History) => number | Promise<number>;
+export type Law = (history: AgreementHistory) => number | Promise<number>;
 
 /** Asserts that two plays of the same requests have the same answers, and returns their number. */
 export function assertSameAnswers<A>(

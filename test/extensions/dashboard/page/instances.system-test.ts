@@ -10,7 +10,7 @@ import type { PeersStatus } from '../../../../src/extensions/peers/peers-status.
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import type { AdminOptions } from '../../../support/instances/admin-server.ts';
-import { LIMIT, startAdminOnly } from '../../../support/instances/admin-server.ts';
+import { LIMIT_SUMMARY, startAdminOnly } from '../../../support/instances/admin-server.ts';
 import { startPeerFleet, TOKEN } from '../../../support/instances/peer-fleet.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -42,7 +42,7 @@ const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);
 const TRAFFIC = {
   history: { successful: [], throttled: [], failed: [] },
   perSecond: { successful: 10.66, throttled: 56.14, failed: 0 },
-  limits: [LIMIT.name, 'copy'].map((name) => ({
+  limits: [LIMIT_SUMMARY.name, 'copy'].map((name) => ({
     name,
     allowedPerSecond: 10.66,
     deniedPerSecond: 56.14,
@@ -182,11 +182,11 @@ describe('the table of instances', () => {
   it('shows an enforced limit as the busiest, not its copy in shadow mode', async () => {
     await using running = await startRedisFleet(
       { registered: 3 },
-      { limits: () => [{ ...LIMIT, name: 'copy', mode: 'shadow' }, LIMIT] },
+      { limits: () => [{ ...LIMIT_SUMMARY, name: 'copy', mode: 'shadow' }, LIMIT_SUMMARY] },
     );
     await using watched = await openPage(browser, `http://127.0.0.1:${running.port}`);
     await watched.page.waitForSelector('#shares-limit a');
-    assert.equal(await textOf(watched.page, '#shares-limit'), LIMIT.name);
+    assert.equal(await textOf(watched.page, '#shares-limit'), LIMIT_SUMMARY.name);
   });
 
   it('names instances that do not report in the first line', async () => {

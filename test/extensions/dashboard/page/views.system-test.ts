@@ -3,7 +3,12 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
-import { assertViewsAreAccessibleAndFit, httpCredentials, send, startWithLimits } from './views.ts';
+import {
+  assertViewsAreAccessibleAndFit,
+  httpCredentials,
+  sendRequests,
+  startWithLimits,
+} from './views.ts';
 
 describe('the views of the dashboard', () => {
   let browser: Browser;
@@ -24,9 +29,9 @@ describe('the views of the dashboard', () => {
     const { page, errors } = watched;
 
     await page.waitForSelector('#limit-rows tr:nth-child(500)');
-    for (let i = 100; i < 300; i++) await send(app, `/${i}`, 2);
-    await send(app, '/400', 5);
-    await send(app, '/499', 1);
+    for (let i = 100; i < 300; i++) await sendRequests(app, `/${i}`, 2);
+    await sendRequests(app, '/400', 5);
+    await sendRequests(app, '/499', 1);
     await page.waitForSelector('#limit-rows tr:first-child:has-text("limit-400")');
     await page.fill('#limit-filter', 'limit-499');
     assert.equal(await textOf(page, '#limit-rows'), 'limit-499 2/1h by ip local – –');
@@ -40,7 +45,7 @@ describe('the views of the dashboard', () => {
 
   it('show the rates of more limits than an instance reports to others', async () => {
     await using app = await startWithLimits(60);
-    for (let i = 0; i < 60; i++) await send(app, `/${i}`, 1);
+    for (let i = 0; i < 60; i++) await sendRequests(app, `/${i}`, 1);
     await using watched = await openPage(browser, `${app.adminUrl}/#/limits`, { httpCredentials });
 
     await watched.page.waitForSelector('#limit-rows tr:nth-child(60)');
@@ -67,7 +72,7 @@ describe('the views of the dashboard', () => {
 
   it('lead from the dialog of an address to the explanation of its request', async () => {
     await using app = await startWithLimits(1);
-    await send(app, '/0', 3);
+    await sendRequests(app, '/0', 3);
     await using watched = await openPage(browser, app.adminUrl, { httpCredentials });
     const { page } = watched;
 

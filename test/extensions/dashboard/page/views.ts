@@ -20,7 +20,11 @@ export function startWithLimits(length: number): Promise<RunningApp> {
   });
 }
 
-export async function send({ port }: RunningApp, path: string, times: number): Promise<void> {
+export async function sendRequests(
+  { port }: RunningApp,
+  path: string,
+  times: number,
+): Promise<void> {
   for (let i = 0; i < times; i++) await request({ port, path });
 }
 
@@ -47,7 +51,7 @@ export async function assertViewsAreAccessibleAndFit(
   colorScheme: 'light' | 'dark',
 ): Promise<void> {
   await using app = await startWithLimits(1);
-  await send(app, '/0', 5);
+  await sendRequests(app, '/0', 5);
   const options = { viewport: { width, height: 844 }, colorScheme, httpCredentials };
   await using watched = await openPage(browser, app.adminUrl, options);
   const { page, errors } = watched;

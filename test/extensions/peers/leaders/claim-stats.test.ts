@@ -9,7 +9,7 @@ import type {
   ClaimAnswer,
   Report,
 } from '../../../../src/extensions/peers/leaders/wire/messages.ts';
-import { Bench, PARTITION } from './protocol-bench.ts';
+import { LeaderBench, PARTITION } from './protocol-bench.ts';
 
 /** An instance sends its first claims this long after its start. */
 const FIRST_TICK_MS = 100;
@@ -34,7 +34,7 @@ const FREE: ClaimAnswer = {
 
 /** Starts an instance with one peer, and returns its statistics after the first round of claims. */
 async function claimFromPeer(behavior: 'agrees' | 'refuses-one' | 'is-cut-off') {
-  const bench = new Bench(2);
+  const bench = new LeaderBench(2);
   const { address, context, peerLink } = bench.at(0);
   const peer = bench.at(1);
 

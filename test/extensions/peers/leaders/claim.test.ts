@@ -9,11 +9,11 @@ import { Claim } from '../../../../src/extensions/peers/leaders/claim.ts';
 import { ClaimRequests } from '../../../../src/extensions/peers/leaders/claim-requests.ts';
 import { Handover } from '../../../../src/extensions/peers/leaders/handover.ts';
 import type { Partition } from '../../../../src/extensions/peers/leaders/partition.ts';
-import type { Instance } from './protocol-bench.ts';
-import { Bench, PARTITION } from './protocol-bench.ts';
+import type { BenchInstance } from './protocol-bench.ts';
+import { LeaderBench, PARTITION } from './protocol-bench.ts';
 
 /** Four instances that answer claims, named by their rank. */
-class Fleet extends Bench {
+class Fleet extends LeaderBench {
   readonly first = this.at(0);
   readonly second = this.at(1);
   readonly third = this.at(2);
@@ -26,7 +26,7 @@ class Fleet extends Bench {
     }
   }
 
-  claim({ context, partition }: Instance): Promise<ClaimOutcome> {
+  claim({ context, partition }: BenchInstance): Promise<ClaimOutcome> {
     startClaiming(partition);
     const requests = new ClaimRequests(context);
     const isAvailable = (peer: string | undefined): peer is string =>
@@ -35,7 +35,7 @@ class Fleet extends Bench {
   }
 
   /** Cuts instances off for so long that they are no longer members or registered in etcd. */
-  lose(...lost: readonly Instance[]): void {
+  lose(...lost: readonly BenchInstance[]): void {
     for (const instance of lost) {
       instance.link = 'cut-off';
       instance.memberState = 'dead';
@@ -49,7 +49,7 @@ function startClaiming(partition: Partition): void {
 }
 
 /** Gives `backup` a complete copy of the counters that `leader` has now. */
-function copy(leader: Instance, backup: Instance): void {
+function copy(leader: BenchInstance, backup: BenchInstance): void {
   const { ledger } = leader.context;
   backup.context.ledger.merge(PARTITION, [...ledger.read(PARTITION)], true);
   ledger.takeChanged(PARTITION);

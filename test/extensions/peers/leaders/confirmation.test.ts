@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Confirmation } from '../../../../src/extensions/peers/leaders/confirmation.ts';
 import type { Leading } from '../../../../src/extensions/peers/leaders/partition.ts';
-import { Bench } from './protocol-bench.ts';
+import { LeaderBench } from './protocol-bench.ts';
 
 /** A leader whose last confirmation is older than this must not decide. */
 const CONFIRMED_MS = 400;
 
 /** The first instance leads, the second is its backup, and the last confirmation has just ended. */
-class Fleet extends Bench {
+class Fleet extends LeaderBench {
   readonly leader = this.at(0);
   readonly backup = this.at(1);
   readonly #confirmation = new Confirmation(this.leader.context);

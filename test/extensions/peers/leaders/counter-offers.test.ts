@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import { CounterOffers } from '../../../../src/extensions/peers/leaders/counter-offers.ts';
-import type { Instance } from './protocol-bench.ts';
-import { Bench, OTHER_COUNTER, PARTITION } from './protocol-bench.ts';
+import type { BenchInstance } from './protocol-bench.ts';
+import { LeaderBench, OTHER_COUNTER, PARTITION } from './protocol-bench.ts';
 
 /** A leader with 4 units, and a peer with 9 units of the same counter. */
-class Pair extends Bench {
+class Pair extends LeaderBench {
   readonly leader = this.at(0);
   readonly peer = this.at(1);
   readonly warnings: string[] = [];
@@ -34,7 +34,7 @@ class Pair extends Bench {
     return this.wait(this.#offers.returnCounters());
   }
 
-  #offersOn({ context }: Instance): CounterOffers {
+  #offersOn({ context }: BenchInstance): CounterOffers {
     const warn = (_fields: object, message: string): void => void this.warnings.push(message);
     const logger = { ...silentLogger, warn };
     return new CounterOffers({ ...context, logger, leaderOf: () => this.leader.address });

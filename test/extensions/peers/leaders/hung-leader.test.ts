@@ -14,8 +14,8 @@ import { MAX_CALL_AGE_MS } from '../../../../src/extensions/peers/leaders/wire/o
 import { RemoteStrategy } from '../../../../src/sharing/remote/remote-strategy.ts';
 import { check } from '../../../support/conformance/strategy.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
-import type { Instance } from './protocol-bench.ts';
-import { Bench } from './protocol-bench.ts';
+import type { BenchInstance } from './protocol-bench.ts';
+import { LeaderBench } from './protocol-bench.ts';
 
 const HOUR = 3_600_000;
 const QUOTA = { algorithm: 'fixed-window', limit: 30, windowMs: HOUR } as const;
@@ -24,7 +24,7 @@ const STEP_MS = 50;
 
 /** Three instances: one receives the requests, and the test decides which of the others leads. */
 class Fixture {
-  readonly bench = new Bench(3);
+  readonly bench = new LeaderBench(3);
   readonly caller = this.bench.at(0);
   readonly first = this.bench.at(1);
   readonly successor = this.bench.at(2);
@@ -32,7 +32,7 @@ class Fixture {
   readonly strategy: RemoteStrategy;
   leader = this.first;
   /** The partitions that `leader` does not lead, with their leaders. */
-  readonly otherLeaders = new Map<number, Instance>();
+  readonly otherLeaders = new Map<number, BenchInstance>();
   uncertainCharges = 0;
 
   constructor(policy: Policy = QUOTA) {
@@ -60,7 +60,7 @@ class Fixture {
     });
   }
 
-  #storeOf(instance: Instance): PeerStore {
+  #storeOf(instance: BenchInstance): PeerStore {
     const leaderOf = (partition: number) => this.otherLeaders.get(partition) ?? this.leader;
     return new PeerStore({
       ...instance.context,

@@ -4,14 +4,14 @@ import { it } from 'node:test';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import { seededRandom } from '../../../../src/base/random.ts';
 import { Leadership } from '../../../../src/extensions/peers/leaders/leadership.ts';
-import { Bench, PARTITION } from './protocol-bench.ts';
+import { LeaderBench, PARTITION } from './protocol-bench.ts';
 
 /** A suspension of the machine for this long, which only the wall clock shows, ends leadership. */
 const PAUSE_MS = 1_000;
 
 /** Starts the only instance of a fleet, which then leads all partitions. */
 async function startLeader() {
-  const bench = new Bench(1);
+  const bench = new LeaderBench(1);
   const { context, peerLink } = bench.at(0);
   const candidates = { ...context.candidates };
   const leadership = new Leadership({

@@ -30,20 +30,20 @@ export const OTHER_COUNTER = `b:f:${KEY}`;
 const STEP_MS = 10;
 
 /** A fleet with the strategy `leader`, whose instances are all registered in etcd. */
-export class Bench {
+export class LeaderBench {
   readonly clock = new VirtualClock();
   /** The addresses that are registered in etcd. */
   registered: readonly string[];
-  readonly instances: readonly Instance[];
+  readonly instances: readonly BenchInstance[];
 
   constructor(size: number) {
     const addresses = Array.from({ length: size }, (_, i) => `10.0.0.${i + 1}:7946`);
     this.registered = addresses.sort((a, b) => (isHigher(a, b, PARTITION) ? -1 : 1));
-    this.instances = this.registered.map((address) => new Instance(this, address));
+    this.instances = this.registered.map((address) => new BenchInstance(this, address));
   }
 
   /** Returns the instance with this rank for the partition. The highest rank is 0. */
-  at(rank: number): Instance {
+  at(rank: number): BenchInstance {
     const instance = this.instances[rank];
     assert.ok(instance);
     return instance;
@@ -64,7 +64,7 @@ export class Bench {
   }
 }
 
-export class Instance {
+export class BenchInstance {
   readonly address: string;
   readonly context: LeaderContext;
   readonly partition: Partition;
@@ -74,10 +74,10 @@ export class Instance {
   /** What the membership of the other instances says about this instance. */
   memberState: MemberState = 'alive';
   reachesEtcd = true;
-  readonly #bench: Bench;
+  readonly #bench: LeaderBench;
   #receiver: Receiver | undefined;
 
-  constructor(bench: Bench, address: string) {
+  constructor(bench: LeaderBench, address: string) {
     this.#bench = bench;
     this.address = address;
 
@@ -125,7 +125,7 @@ export class Instance {
   }
 
   /** Makes this instance the leader of the partition, which has been confirmed just now. */
-  lead(backup?: Instance): Leading {
+  lead(backup?: BenchInstance): Leading {
     const { clock } = this.#bench;
     const state: Leading = {
       name: 'leading',

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Replication } from '../../../../src/extensions/peers/leaders/replication.ts';
-import type { Instance } from './protocol-bench.ts';
-import { Bench, OTHER_COUNTER } from './protocol-bench.ts';
+import type { BenchInstance } from './protocol-bench.ts';
+import { LeaderBench, OTHER_COUNTER } from './protocol-bench.ts';
 
 /** The first instance leads, and has not copied anything to the second yet. */
-class Pair extends Bench {
+class Pair extends LeaderBench {
   readonly leader = this.at(0);
   readonly backup = this.at(1);
   readonly state = this.leader.lead();
@@ -29,7 +29,7 @@ class Pair extends Bench {
     await this.settle();
   }
 
-  #replicationOn({ context }: Instance): Replication {
+  #replicationOn({ context }: BenchInstance): Replication {
     return new Replication({
       ...context,
       onNewBackup() {},

@@ -5,7 +5,7 @@ import { systemRandom } from '../../../../src/base/random.ts';
 import { silentTelemetry } from '../../../../src/base/vocabulary/telemetry.ts';
 import { check, strategyConformance } from '../../../support/conformance/strategy.ts';
 import { CODEC, PeerNet } from '../../../support/stand-ins/peer-net.ts';
-import { Fleet, gossip, INTERVAL, mesh } from './virtual-cluster.ts';
+import { gossip, INTERVAL, mesh, ReplicatedFleet } from './virtual-cluster.ts';
 
 for (const [name, make] of Object.entries({ mesh, gossip })) {
   strategyConformance(
@@ -28,7 +28,7 @@ for (const [name, make] of Object.entries({ mesh, gossip })) {
   );
 
   it(`${name}: a check that only reads creates no counter`, async () => {
-    const fleet = new Fleet(make);
+    const fleet = new ReplicatedFleet(make);
     await fleet.start(1);
     const policy = { algorithm: 'fixed-window', limit: 5, windowMs: 1_000 } as const;
     assert.equal(fleet.check(0, check(policy, { cost: 0, onlyReads: true })), true);
@@ -37,7 +37,7 @@ for (const [name, make] of Object.entries({ mesh, gossip })) {
   });
 
   it(`${name}: a peer denies while an instance holds the rest, until its refund`, async () => {
-    const fleet = new Fleet(make);
+    const fleet = new ReplicatedFleet(make);
     await fleet.start(2);
     const c = check({ algorithm: 'fixed-window', limit: 1_000, windowMs: 86_400_000 });
     const guess = { ...c, cost: 500, needs: 1 };

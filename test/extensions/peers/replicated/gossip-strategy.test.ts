@@ -2,14 +2,14 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../../src/algorithms/policy.ts';
 import { check } from '../../../support/conformance/strategy.ts';
-import { Fleet, gossip, INTERVAL } from './virtual-cluster.ts';
+import { gossip, INTERVAL, ReplicatedFleet } from './virtual-cluster.ts';
 
 const POLICY: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };
 const INSTANCES = 40;
 
 describe('gossip', () => {
   it('sends to at most `fanout` peers per interval, reaches all instances, and stops', async () => {
-    const fleet = new Fleet(gossip);
+    const fleet = new ReplicatedFleet(gossip);
     await fleet.start(INSTANCES);
     const c = check(POLICY);
     fleet.check(0, c);
@@ -33,7 +33,7 @@ describe('gossip', () => {
   it('needs no more rounds on average than its propagation time states', async () => {
     let total = 0;
     for (let seed = 1; seed <= 5; seed++) {
-      const fleet = new Fleet(gossip, {}, seed);
+      const fleet = new ReplicatedFleet(gossip, {}, seed);
       await fleet.start(INSTANCES);
       const c = check(POLICY);
       fleet.check(seed, c);
@@ -50,7 +50,7 @@ describe('gossip', () => {
   });
 
   it('reaches all instances even if a third of the messages are lost', async () => {
-    const fleet = new Fleet(gossip);
+    const fleet = new ReplicatedFleet(gossip);
     await fleet.start(INSTANCES);
     fleet.net.loss = 0.33;
     const c = check(POLICY);
@@ -61,7 +61,7 @@ describe('gossip', () => {
   });
 
   it('selects all peers equally often', async () => {
-    const fleet = new Fleet(gossip);
+    const fleet = new ReplicatedFleet(gossip);
     await fleet.start(20);
     const c = check(POLICY);
     const sentTo = new Map<string, number>();
@@ -78,7 +78,7 @@ describe('gossip', () => {
   });
 
   it('forwards a reset', async () => {
-    const fleet = new Fleet(gossip);
+    const fleet = new ReplicatedFleet(gossip);
     await fleet.start(INSTANCES);
     const c = check(POLICY);
     for (let i = 0; i < 10; i++) fleet.check(i, c);
@@ -91,7 +91,9 @@ describe('gossip', () => {
 
   it('includes the network latency in the age of counts', async () => {
     const ages: number[] = [];
-    const fleet = new Fleet(gossip, { staleness: (_sharing, seconds) => void ages.push(seconds) });
+    const fleet = new ReplicatedFleet(gossip, {
+      staleness: (_sharing, seconds) => void ages.push(seconds),
+    });
     await fleet.start(INSTANCES);
     fleet.check(0, check(POLICY));
     await fleet.net.advance(12 * INTERVAL);
@@ -101,7 +103,7 @@ describe('gossip', () => {
   });
 
   it('gives a new instance the counts of all others, although most only have totals', async () => {
-    const fleet = new Fleet(gossip);
+    const fleet = new ReplicatedFleet(gossip);
     await fleet.start(64);
     const c = check(POLICY);
     for (let i = 0; i < 64; i++) fleet.check(i, c);
@@ -118,7 +120,7 @@ describe('gossip', () => {
   });
 
   it('keeps the counts of a crashed instance, separate from those after its restart', async () => {
-    const fleet = new Fleet(gossip);
+    const fleet = new ReplicatedFleet(gossip);
     await fleet.start(6);
     const c = check(POLICY);
     for (let n = 0; n < 5; n++) fleet.check(0, c);

@@ -2,13 +2,13 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../../src/algorithms/policy.ts';
 import { check } from '../../../support/conformance/strategy.ts';
-import { Fleet, INTERVAL, mesh } from './virtual-cluster.ts';
+import { INTERVAL, mesh, ReplicatedFleet } from './virtual-cluster.ts';
 
 const POLICY: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };
 
 describe('mesh', () => {
   it('broadcasts a change in two consecutive intervals, then stops', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     await fleet.start(5);
     const c = check(POLICY);
     for (let i = 0; i < 5; i++) fleet.check(i, c);
@@ -23,7 +23,7 @@ describe('mesh', () => {
   });
 
   it('broadcasts only its own counts, and only those that changed', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     await fleet.start(3);
     const [a, b] = [check(POLICY), check(POLICY)];
     fleet.check(0, a);
@@ -45,7 +45,7 @@ describe('mesh', () => {
   });
 
   it('recovers from a lost message in the next interval', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     await fleet.start(3);
     const c = check(POLICY);
     fleet.check(0, c);
@@ -58,7 +58,7 @@ describe('mesh', () => {
   });
 
   it('recovers from two lost messages through a full sync', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     await fleet.start(2);
     const c = check(POLICY);
     fleet.check(0, c);
@@ -71,7 +71,7 @@ describe('mesh', () => {
   });
 
   it('receives the current counts before the first decision after each start', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     await fleet.start(3);
     const c = check(POLICY);
     for (let i = 0; i < 3; i++) fleet.check(i, c);
@@ -92,7 +92,7 @@ describe('mesh', () => {
   });
 
   it('waits at most a second for peers that do not respond', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     const [a, b] = [fleet.add('a:1'), fleet.add('b:1')];
     fleet.meet();
     b.host.stopReceiving();
@@ -109,7 +109,7 @@ describe('mesh', () => {
   });
 
   it('merges all counts as soon as a network partition ends', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     await fleet.start(4);
     const instances = fleet.instances.map(({ host }) => host);
     const [left, right] = [instances.slice(0, 2), instances.slice(2)];
@@ -138,7 +138,9 @@ describe('mesh', () => {
 
   it('reports the age of received counts', async () => {
     const ages: number[] = [];
-    const fleet = new Fleet(mesh, { staleness: (_sharing, seconds) => void ages.push(seconds) });
+    const fleet = new ReplicatedFleet(mesh, {
+      staleness: (_sharing, seconds) => void ages.push(seconds),
+    });
     await fleet.start(2);
     const c = check(POLICY);
     for (let i = 0; i < 50; i++) {
@@ -152,7 +154,7 @@ describe('mesh', () => {
   });
 
   it('broadcasts pending changes before it closes, and then applies failure policies', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     await fleet.start(2);
     const c = check(POLICY);
     fleet.check(0, c);
@@ -167,7 +169,7 @@ describe('mesh', () => {
   });
 
   it('rejects malformed messages and requests', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     await fleet.start(2);
     const { receiver } = fleet.at(0).host;
     const { self } = fleet.at(1).host;
@@ -178,7 +180,7 @@ describe('mesh', () => {
   });
 
   it('splits a large full sync into pages', async () => {
-    const fleet = new Fleet(mesh);
+    const fleet = new ReplicatedFleet(mesh);
     const [a, b] = [fleet.add('a:1'), fleet.add('b:1')];
     await fleet.startAll([a]);
     const checks = Array.from({ length: 5_000 }, () => check(POLICY));

@@ -8,7 +8,7 @@ import { describe, it } from 'node:test';
 import type { ReplicatedSharing } from '../../../../src/base/vocabulary/sharings.ts';
 import { check } from '../../../support/conformance/strategy.ts';
 import type { Make } from './virtual-cluster.ts';
-import { Fleet, gossip, INTERVAL, mesh } from './virtual-cluster.ts';
+import { gossip, INTERVAL, mesh, ReplicatedFleet } from './virtual-cluster.ts';
 
 const INSTANCES = 4;
 const WINDOW_MS = 1_000;
@@ -39,7 +39,7 @@ interface Step {
  * bursts.
  */
 async function run(make: Make, seed: number): Promise<readonly Step[]> {
-  const fleet = new Fleet(make, {}, seed);
+  const fleet = new ReplicatedFleet(make, {}, seed);
   const { random, clock } = fleet.net;
   fleet.net.jitterMs = DELAY_MS - fleet.net.delayMs;
   await fleet.start(INSTANCES);

@@ -8,7 +8,7 @@ import { LocalStrategy } from '../../../../src/sharing/local/local-strategy.ts';
 import type { Check, Decision } from '../../../../src/sharing/strategy.ts';
 import { check } from '../../../support/conformance/strategy.ts';
 import { randomRuns } from '../../../support/inputs/random-runs.ts';
-import { HORIZON, INTERVAL, Simulation } from './replica-simulation.ts';
+import { BROADCAST_INTERVAL, HORIZON, Simulation } from './replica-simulation.ts';
 
 const FIXED: Policy = { algorithm: 'fixed-window', limit: 100, windowMs: 60_000 };
 
@@ -125,7 +125,10 @@ describe('a key that one instance uses', () => {
         const { simulation, instance } = alone();
         const { clock } = simulation;
         const { limit, windowMs } = policy;
-        const { bucketMs, bucketCount } = algorithmOf(policy).replicaBuckets(policy, INTERVAL);
+        const { bucketMs, bucketCount } = algorithmOf(policy).replicaBuckets(
+          policy,
+          BROADCAST_INTERVAL,
+        );
         const c = check(policy);
         /** The bucket of each unit that was allowed, oldest first. */
         let units: number[] = [];

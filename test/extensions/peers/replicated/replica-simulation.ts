@@ -11,11 +11,11 @@ import type { Check } from '../../../../src/sharing/strategy.ts';
 
 export const HORIZON = 200;
 /** How often all instances broadcast in {@link Simulation.run}. */
-export const INTERVAL = 100;
+export const BROADCAST_INTERVAL = 100;
 /** The start of a minute, and of a round of `isSelected`. */
 export const MINUTE = 1_700_000_040_000;
 
-export class Instance {
+export class ReplicaInstance {
   readonly replica: Replica;
   readonly counts: ReplicaDecisions;
   allowed = 0;
@@ -32,7 +32,7 @@ export class Instance {
     this.counts = new ReplicaDecisions({
       clock,
       replica: this.replica,
-      intervalMs: INTERVAL,
+      intervalMs: BROADCAST_INTERVAL,
       visible: () => this.visible,
       rank: () => ({ rank, instances }),
     });
@@ -51,12 +51,12 @@ export class Instance {
 
 export class Simulation {
   readonly clock = new VirtualClock(MINUTE);
-  readonly instances: readonly Instance[];
+  readonly instances: readonly ReplicaInstance[];
 
   constructor(instances: number) {
     this.instances = Array.from(
       { length: instances },
-      (_, i) => new Instance(this.clock, i, instances),
+      (_, i) => new ReplicaInstance(this.clock, i, instances),
     );
   }
 
@@ -78,19 +78,19 @@ export class Simulation {
 
   /**
    * Sends a check to all instances at once, every `everyMs`, so that their demand is exactly equal.
-   * All broadcast every {@link INTERVAL}.
+   * All broadcast every {@link BROADCAST_INTERVAL}.
    */
   runInLockstep(check: Check, ms: number, everyMs: number): void {
     for (let t = 0; t < ms; t++) {
       if (t % everyMs === 0) for (const instance of this.instances) instance.check(check);
       this.clock.advance(1);
-      if (t % INTERVAL === INTERVAL - 1) this.broadcast();
+      if (t % BROADCAST_INTERVAL === BROADCAST_INTERVAL - 1) this.broadcast();
     }
   }
 
   /**
    * Sends `perSecond` checks a second to each instance, at random times. All broadcast every
-   * {@link INTERVAL}.
+   * {@link BROADCAST_INTERVAL}.
    */
   run(check: Check, ms: number, perSecond: (instance: number) => number): void {
     const random = seededRandom(1);
@@ -100,7 +100,7 @@ export class Simulation {
         for (let n = Math.floor(expected + random.next()); n > 0; n--) instance.check(check);
       });
       this.clock.advance(1);
-      if (t % INTERVAL === INTERVAL - 1) this.broadcast();
+      if (t % BROADCAST_INTERVAL === BROADCAST_INTERVAL - 1) this.broadcast();
     }
   }
 }

@@ -7,7 +7,7 @@ import type { SlidingWindowPolicy } from '../../../../src/algorithms/sliding-win
 import { seededRandom } from '../../../../src/base/random.ts';
 import { check } from '../../../support/conformance/strategy.ts';
 import { randomRuns } from '../../../support/inputs/random-runs.ts';
-import { INTERVAL, Simulation } from './replica-simulation.ts';
+import { BROADCAST_INTERVAL, Simulation } from './replica-simulation.ts';
 
 interface Charge {
   readonly at: number;
@@ -74,7 +74,7 @@ describe('a sliding window on one instance', () => {
   it('allows a client with constant demand (buckets − 1) / buckets of its quota', () => {
     for (const windowMs of [250, 1_000, 10_000]) {
       const policy = sliding(100, windowMs);
-      const { bucketCount } = algorithmOf(policy).replicaBuckets(policy, INTERVAL);
+      const { bucketCount } = algorithmOf(policy).replicaBuckets(policy, BROADCAST_INTERVAL);
       const simulation = new Simulation(1);
       const c = check(policy);
       const windows = 10 * bucketCount;
@@ -111,7 +111,7 @@ function sendBursts(instances: number, limit: number, windowMs: number) {
         if (instance.check(c)) charges.push({ at: simulation.clock.now(), units: 1 });
     }
     simulation.clock.advance(1);
-    if (t % INTERVAL !== INTERVAL - 1) continue;
+    if (t % BROADCAST_INTERVAL !== BROADCAST_INTERVAL - 1) continue;
 
     simulation.broadcast();
     mostRequested = Math.max(mostRequested, requested);
@@ -147,7 +147,7 @@ describe('a sliding window on several instances', () => {
       for (const instance of simulation.instances)
         if (t % 2 === 0 && instance.check(c)) charges.push({ at: t, units: 1 });
       simulation.clock.advance(1);
-      if (t % INTERVAL === INTERVAL - 1) simulation.broadcast();
+      if (t % BROADCAST_INTERVAL === BROADCAST_INTERVAL - 1) simulation.broadcast();
     }
     const most = mostWithin(charges, windowMs);
     assert.ok(most <= 1.05 * limit, `${most} of ${limit}`);

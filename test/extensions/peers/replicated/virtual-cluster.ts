@@ -23,7 +23,7 @@ export interface FleetInstance {
   readonly strategy: ReplicatedStrategy;
 }
 
-export class Fleet {
+export class ReplicatedFleet {
   readonly net: PeerNet;
   readonly #make: Make;
   readonly #telemetry: Telemetry;

@@ -6,7 +6,7 @@ import type { Answer } from '../../../../../src/extensions/peers/leaders/wire/pe
 import { PeerCalls } from '../../../../../src/extensions/peers/leaders/wire/peer-calls.ts';
 import type { Leader } from '../leader-fleet.ts';
 import { LeaderFleet } from '../leader-fleet.ts';
-import { Bench } from '../protocol-bench.ts';
+import { LeaderBench } from '../protocol-bench.ts';
 
 const CALL = { operation: 'check', request: null };
 const DONE = { result: 'done', reply: 1 } as const;
@@ -85,7 +85,7 @@ describe('a call to a peer that has said goodbye', () => {
 });
 
 it('a call to a registered peer that seems gone times out, and so is not sent again', async () => {
-  const bench = new Bench(2);
+  const bench = new LeaderBench(2);
   const { context, peerLink } = bench.at(0);
   const peer = bench.at(1);
   peer.link = 'stopped';
@@ -108,7 +108,7 @@ it('a call to a registered peer that seems gone times out, and so is not sent ag
 });
 
 it('a call stays open if its peer is declared dead after the timeout, as it may only hang', async () => {
-  const bench = new Bench(2);
+  const bench = new LeaderBench(2);
   const { context, peerLink } = bench.at(0);
   const peer = bench.at(1);
   peer.link = 'stopped';
