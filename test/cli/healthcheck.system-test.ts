@@ -1,9 +1,6 @@
 /** `sluice healthcheck` for an instance that runs, drains, hangs or is down. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import type { AddressInfo } from 'node:net';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
@@ -146,12 +143,9 @@ describe('sluice healthcheck of an instance that is not ready', { concurrency: 3
   });
 
   it('exits with 1 if there is no response within 3 s', async () => {
-    const server = createServer(() => {});
-    server.listen(0, '127.0.0.1');
-    await once(server, 'listening');
-    const { port } = server.address() as AddressInfo;
+    await using server = await startUpstream(() => {});
+    const { port } = server;
     const { code, stderr } = await runSluice(['healthcheck', '--admin', `127.0.0.1:${port}`]);
-    server.close();
     assert.equal(code, 1);
     assert.match(stderr, /cannot be reached: no response within 3000 ms\n$/);
   });

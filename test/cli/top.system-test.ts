@@ -1,7 +1,5 @@
 /** `sluice top`: in pipes, in a terminal, and without an instance. */
 import assert from 'node:assert/strict';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import { stripVTControlCharacters } from 'node:util';
 import { printable } from '../../src/base/text/printable.ts';
@@ -177,11 +175,9 @@ describe('sluice top with an error: one line on stderr', { concurrency: 3 }, () 
   });
 
   it('exits with 1 if another service responds', async () => {
-    const server = createServer((_request, response) => response.end('<html>'));
-    await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-    const { port } = server.address() as AddressInfo;
+    await using server = await startUpstream((_request, response) => response.end('<html>'));
+    const { port } = server;
     await fails(['--admin', `127.0.0.1:${port}`], 1, /is not the admin listener of Sluice/);
-    server.close();
   });
 
   it('exits with 1 for a missing token, an unknown limit, or an unavailable --fleet', async () => {

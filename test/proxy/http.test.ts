@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
-import { createServer } from 'node:net';
 import { describe, it } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { formatRequest, HttpConnection, request } from '../support/clients/http.ts';
@@ -199,11 +198,7 @@ const inFlight = (gateway: RunningApp): Promise<number> =>
 describe('what clients and operators see of each request', { concurrency: 2 }, () => {
   it('errors are problem+json, and each request is counted once, by its outcome', async () => {
     await using upstream = await startUpstream();
-    const silent = createServer(() => undefined).listen(0, '127.0.0.1');
-    using _closed = { [Symbol.dispose]: () => void silent.close() };
-    await once(silent, 'listening');
-    const address = silent.address();
-    assert.ok(address !== null && typeof address === 'object');
+    await using silent = await startUpstream(() => {});
     const routes = ['app', 'gone', 'silent'].map((name) => ({
       name,
       match: { path: `/${name}/*` },
@@ -215,7 +210,7 @@ describe('what clients and operators see of each request', { concurrency: 2 }, (
         upstreams: {
           app: { servers: [upstream.url] },
           gone: { servers: [`http://127.0.0.1:${await freePort()}`], retries: 0 },
-          silent: { servers: [`http://127.0.0.1:${address.port}`], timeout: '100ms', retries: 0 },
+          silent: { servers: [silent.url], timeout: '100ms', retries: 0 },
         },
         routes,
         limits: {

@@ -1,14 +1,13 @@
 /** The official clients of OpenAI and Anthropic understand the refusals of LLM limits. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { after, before, describe, it } from 'node:test';
 import Anthropic from '@anthropic-ai/sdk';
 import OpenAI from 'openai';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
+import type { Handler, Upstream } from '../support/stand-ins/upstream.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const REQUEST = {
@@ -33,24 +32,24 @@ const LIMITS = {
 
 describe('the refusals of a route with an LLM limit', () => {
   // Each response uses up a whole quota.
-  const upstream = createServer((request, response) => {
+  const respond: Handler = (request, response) => {
     request.resume().on('end', () => {
       response.setHeader('content-type', 'application/json');
       response.end('{"usage":{"prompt_tokens":1000,"completion_tokens":1000}}');
     });
-  });
+  };
+  let upstream: Upstream;
   let app: RunningApp;
 
   before(async () => {
-    await once(upstream.listen(0, '127.0.0.1'), 'listening');
-    const { port } = upstream.address() as AddressInfo;
+    upstream = await startUpstream(respond);
     const routeFor = (...limits: string[]): object => ({
       match: { path: `/${limits.join('-')}/*` },
       upstream: 'llm',
       limits,
     });
     app = await startInProcess({
-      upstreams: { llm: { servers: [`http://127.0.0.1:${port}`] } },
+      upstreams: { llm: { servers: [upstream.url] } },
       routes: [
         ...Object.keys(LIMITS).map((name) => routeFor(name)),
         routeFor('requests', 'daily'),
@@ -61,7 +60,7 @@ describe('the refusals of a route with an LLM limit', () => {
   });
   after(async () => {
     await app?.[Symbol.asyncDispose]();
-    upstream.close();
+    await upstream.close();
   });
 
   function post(route: string, key: string): Promise<Response> {

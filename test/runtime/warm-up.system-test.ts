@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
+import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 /** Without any answers, fewer requests are sent. */
@@ -14,14 +13,8 @@ for (const [name, workers] of [
   ['an instance warms up', 1],
   ['two workers warm up', 2],
 ] as const) {
-  test(`${name} without upstream requests, charges, metrics or access log lines`, async (t) => {
-    let received = 0;
-    const upstream = createServer((_, res) => {
-      received++;
-      res.end();
-    });
-    await new Promise<void>((resolve) => upstream.listen(0, '127.0.0.1', resolve));
-    t.after(() => upstream.close());
+  test(`${name} without upstream requests, charges, metrics or access log lines`, async () => {
+    await using upstream = await startUpstream();
     await using gateway = await startAsChildProcess({
       env: { SLUICE_WARM_UP: '' },
       config: {
@@ -30,7 +23,7 @@ for (const [name, workers] of [
         admin: { listen: '127.0.0.1:0' },
         log: { level: 'debug' },
         upstreams: {
-          app: { servers: [`http://127.0.0.1:${(upstream.address() as AddressInfo).port}`] },
+          app: { servers: [upstream.url] },
         },
         routes: [{ upstream: 'app', limits: ['all'] }],
         limits: { all: { key: 'global', rate: '2/1h' } },
@@ -47,7 +40,7 @@ for (const [name, workers] of [
     const statuses = [];
     for (let i = 0; i < 3; i++) statuses.push((await fetch(gateway.url)).status);
     assert.deepEqual(statuses, [200, 200, 429]);
-    assert.equal(received, 2);
+    assert.equal(upstream.requests, 2);
     await eventually('three lines in the access log', () => lines('"msg":"request"').length === 3);
     const sum = async (): Promise<number> => {
       const text = await (await fetch(`${gateway.adminUrl}/metrics`)).text();

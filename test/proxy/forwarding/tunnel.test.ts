@@ -1,7 +1,6 @@
 /** Tests upgrades to WebSocket and other protocols through the proxy. */
 import assert from 'node:assert/strict';
-import { createServer } from 'node:http';
-import type { AddressInfo, Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
@@ -30,8 +29,9 @@ function withLength(body: string): string {
 
 /** A real WebSocket server that echoes messages. */
 async function startWebSockets(t: TestContext): Promise<string> {
-  const server = createServer();
-  const sockets = new WebSocketServer({ server, maxPayload: 100_000_000 });
+  const upstream = await startUpstream();
+  t.after(() => upstream.close());
+  const sockets = new WebSocketServer({ server: upstream.server, maxPayload: 100_000_000 });
   sockets.on('connection', (socket, req) => {
     socket.send(`hello ${req.url} for ${req.headers['x-forwarded-for']}`);
     socket.on('message', (data, binary) => {
@@ -39,14 +39,7 @@ async function startWebSockets(t: TestContext): Promise<string> {
       else socket.send(data, { binary });
     });
   });
-  await new Promise<void>((resolve) => {
-    server.listen(0, '127.0.0.1', resolve);
-  });
-  t.after(() => {
-    for (const socket of sockets.clients) socket.terminate();
-    server.close();
-  });
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  return upstream.url;
 }
 
 function connect(port: number, path: string): Promise<{ socket: WebSocket; messages: Buffer[] }> {

@@ -1,12 +1,14 @@
 /** Names of upstreams that cease to exist, or whose name server stops responding. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer, get } from 'node:http';
+import { get } from 'node:http';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
+import type { Handler } from '../../support/stand-ins/upstream.ts';
+import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 /** Used by this test only. */
@@ -17,10 +19,9 @@ const HOSTS = [`${NET}.1`, `${NET}.2`, `${NET}.3`] as const;
 async function startServers(t: TestContext): Promise<number> {
   const port = await freePort();
   for (const host of HOSTS) {
-    const server = createServer((_request, response) => {
+    const respond: Handler = (_request, response) =>
       response.setHeader('connection', 'close').end(host);
-    }).listen(port, host);
-    await once(server, 'listening');
+    const server = await startUpstream(respond, host, port);
     t.after(() => server.close());
   }
   return port;
