@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import type {
-  CommandResult,
   ChildProcessOptions,
+  CommandResult,
 } from '../../test/support/instances/gateway-process.ts';
 import { runSluice } from '../../test/support/instances/gateway-process.ts';
 
