@@ -2,6 +2,9 @@
  * Connects network namespaces with a bridge, and injects network partitions and packet loss between
  * them. This machine is also connected to the bridge, and always reaches all namespaces. Needs
  * root.
+ *
+ * Only serial and long tests may use this file, because they run alone. When this machine gets or
+ * loses an address, Chromium fails the requests of all pages with `ERR_NETWORK_CHANGED`.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
