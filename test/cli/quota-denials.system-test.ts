@@ -1,15 +1,15 @@
 /** `sluice quota` says why a customer was throttled, on a Redis Cluster and with workers. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { redisKeys } from '../../../src/redis/redis-keys.ts';
-import { hashText } from '../../../src/request/keys/key-hash.ts';
-import { request } from '../../support/clients/http.ts';
-import { startInProcess } from '../../support/instances/app.ts';
-import { runSluice, startAsChildProcess } from '../../support/instances/gateway-process.ts';
-import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
-import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
-import { eventually } from '../../support/time/eventually.ts';
-import { PATIENCE } from '../../support/time/patience.ts';
+import { redisKeys } from '../../src/redis/redis-keys.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
+import { request } from '../support/clients/http.ts';
+import { startInProcess } from '../support/instances/app.ts';
+import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import type { RedisCluster } from '../support/servers/redis-cluster.ts';
+import { startRedisCluster } from '../support/servers/redis-cluster.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE } from '../support/time/patience.ts';
 
 const KEY = 'key-of-acme';
 const ACME = `credential=${hashText(KEY)}`;

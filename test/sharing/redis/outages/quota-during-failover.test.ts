@@ -1,12 +1,12 @@
 /** While one primary of a Cluster is unavailable, a counter on another primary decides. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/policy.ts';
-import { seededRandom } from '../../../src/base/random.ts';
-import { DAY_MS } from '../../../src/base/units.ts';
-import { NotExecutedError } from '../../../src/base/vocabulary/store-errors.ts';
-import { FAILURE_RETRY_MS } from '../../../src/sharing/strategy.ts';
-import { CLUSTER_TIMEOUT_MS, SETTLED_MS, VirtualCluster } from './virtual-cluster.ts';
+import type { Policy } from '../../../../src/algorithms/policy.ts';
+import { seededRandom } from '../../../../src/base/random.ts';
+import { DAY_MS } from '../../../../src/base/units.ts';
+import { NotExecutedError } from '../../../../src/base/vocabulary/store-errors.ts';
+import { FAILURE_RETRY_MS } from '../../../../src/sharing/strategy.ts';
+import { CLUSTER_TIMEOUT_MS, SETTLED_MS, VirtualCluster } from '../virtual-cluster.ts';
 
 const HOUR_MS = 3_600_000;
 const SLIDING: Policy = { algorithm: 'sliding-window', limit: 90, windowMs: HOUR_MS };

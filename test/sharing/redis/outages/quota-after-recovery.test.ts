@@ -1,11 +1,11 @@
 /** How the units of an outage reach Redis: with their own times, and the fullest counters first. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { Policy } from '../../../src/algorithms/policy.ts';
-import { DAY_MS } from '../../../src/base/units.ts';
-import { RECOVERY_MS } from '../../../src/redis/recovery-timing.ts';
-import type { Check } from '../../../src/sharing/strategy.ts';
-import { SETTLED_MS, VirtualCluster } from './virtual-cluster.ts';
+import type { Policy } from '../../../../src/algorithms/policy.ts';
+import { DAY_MS } from '../../../../src/base/units.ts';
+import { RECOVERY_MS } from '../../../../src/redis/recovery-timing.ts';
+import type { Check } from '../../../../src/sharing/strategy.ts';
+import { SETTLED_MS, VirtualCluster } from '../virtual-cluster.ts';
 
 function sliding(limit: number, windowMs: number): Policy {
   return { algorithm: 'sliding-window', limit, windowMs };
