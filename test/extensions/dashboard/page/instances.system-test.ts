@@ -252,7 +252,9 @@ describe('the table of instances', () => {
     await page.waitForSelector('#peers table');
     const inState = (state: string | RegExp): Promise<number> =>
       page.locator('#peers td', { hasText: state }).count();
-    assert.match(await textOf(page, '#status'), /No problems .*, 4 instances/);
+    await eventually('all four have answered', async () =>
+      /No problems .*, 4 instances/.test(await textOf(page, '#status')),
+    );
     assert.equal(await inState('alive'), 3);
     await eventually('each has a lag', async () => (await inState(/\d\s[µm]s/)) === 4);
     await eventually('there is a leader', async () => (await inState('partitions')) > 0);
