@@ -1,5 +1,5 @@
 # Run by test/helm/alerts/alerts.system-test.ts with `promtool test rules`.
-rule_files: [../../helm/sluice/rules/sluice.rules.yaml]
+rule_files: [../../../helm/sluice/rules/sluice.rules.yaml]
 evaluation_interval: 1m
 tests:
   - name: fallback decisions fire an alert after six minutes
