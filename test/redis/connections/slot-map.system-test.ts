@@ -95,7 +95,8 @@ describe('a slot map with a gap', () => {
     // The redirection of another slot causes a refresh, which also shows the move of a third slot.
     const unused = SLOT + 1;
     await cluster.reshard([hashSlot('f'), unused], second);
-    await Promise.all(cluster.nodes.map((node) => node.cli('CLUSTER', 'DELSLOTS', `${SLOT}`)));
+    // The owner comes first, so that it does not announce the slot again.
+    for (const node of cluster.nodes) await node.cli('CLUSTER', 'DELSLOTS', `${SLOT}`);
     await client.count('f');
     await eventually('it has refreshed', () => client.connection.nodeOf(unused) === nameOf(second));
 
@@ -161,7 +162,8 @@ describe('a redirected call', () => {
     const isRepeatable = (error: unknown) =>
       error instanceof RedirectedError && wasNotExecuted(error);
 
-    await second.cli('CLUSTER', 'DELSLOTS', `${SLOT}`);
+    // After DELSLOTS, the next message from the first node would assign the slot again.
+    await second.cli('CLUSTER', 'FORGET', await idOf(first));
     await assert.rejects(client.count(), /CLUSTERDOWN/);
     await assert.rejects(client.count(), isRepeatable);
 
