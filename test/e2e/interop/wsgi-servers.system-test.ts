@@ -83,7 +83,9 @@ test('gunicorn without keep-alive answers all POSTs, because it announces each c
 });
 
 test('gunicorn with keep-alive answers all POSTs, on connections that are reused', async () => {
-  const args = ['app:application', '--threads', '4', '--bind'];
+  // By default, gunicorn closes a connection after two idle seconds. On a busy machine, a POST can
+  // be on its way at that moment, and Sluice must not repeat it.
+  const args = ['app:application', '--threads', '4', '--keep-alive', '600', '--bind'];
   const { answered, connections, notices } = await postThrough('gunicorn', args);
   assert.deepEqual({ answered, notices }, { answered: POSTS, notices: 0 });
   assert.ok(connections <= POSTS / 10, `${connections} connections`);
