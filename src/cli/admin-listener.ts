@@ -1,4 +1,4 @@
-/** Tells the commands where the admin listener is, by the flag `--admin` or by its default. */
+/** Finds the admin listener for a command, by the flag `--admin` or by its default. */
 import { isWildcard, readAddress } from '../config/addresses.ts';
 import type { Address } from '../config/config.ts';
 import { usageError } from './program.ts';

@@ -44,7 +44,7 @@ export class AmbiguousTarget extends Error {
 /**
  * Returns the client that an argument names.
  * @param method PUT to block the client, or DELETE to unblock it
- * @throws SluiceError SLUICE_USAGE if the argument is invalid, or names nobody
+ * @throws SluiceError SLUICE_USAGE if the argument is invalid, or names no client
  * @throws AmbiguousTarget if several clients match
  * @throws Error if a lookup fails
  */

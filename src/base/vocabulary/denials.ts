@@ -1,4 +1,4 @@
-/** The history of denials, which tells an operator why a customer was throttled. */
+/** The history of denials, which shows an operator why a customer was throttled. */
 
 /** An entry of the history ends this long after its last denial. */
 export const DENIAL_RETENTION_HOURS = 24;

@@ -176,7 +176,7 @@ export class RecordReplica {
   }
 }
 
-/** Returns whether a record has expired so long ago that replicas remove it. */
+/** Returns whether a record has been expired for longer than replicas keep it. */
 export function isObsolete(value: RecordValue | null, clock: Clock): boolean {
   return value !== null && hasExpired(value, clock, KEEP_MS);
 }

@@ -119,7 +119,7 @@ export class DenialHistory implements DenialObserver {
 
   /**
    * Writes one customer after the other. A shared limit denies many customers on all instances at
-   * the same moment. If 100 processes then sent 300 calls each, the checks behind those calls would
+   * the same moment. If 100 processes then sent 300 calls each, the checks behind those calls could
    * time out, and open circuit breakers.
    */
   async #writeCollected(): Promise<void> {

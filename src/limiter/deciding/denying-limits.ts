@@ -1,4 +1,4 @@
-/** Tells the denials that a caller has caused from those that a failure has caused. */
+/** Separates the denials that a caller has caused from the denials that a failure has caused. */
 import type { Evaluation } from '../evaluation.ts';
 import { throttles } from './applied-limit.ts';
 

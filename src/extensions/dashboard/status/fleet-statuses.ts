@@ -50,7 +50,7 @@ function mostCommon(groups: ReadonlyMap<string, readonly unknown[]>): string | u
 
 /**
  * Names each instance by its host, which on Kubernetes is its pod. Instances that share a host are
- * told apart by their admin ports, or else by their IDs.
+ * distinguished by their admin ports, or else by their IDs.
  */
 function withNames(all: readonly HostStatus[]): (HostStatus & { readonly name: string })[] {
   return [...Map.groupBy(all, ({ host }) => host)].flatMap(([host, group]) => {

@@ -6,8 +6,8 @@ import type { InstanceStatus } from './instance-status.ts';
 import { MAX_DETAILS, MAX_LINE_LENGTH } from './instance-status.ts';
 
 /**
- * The titles for the reasons why an instance is not ready during a rollout. They are no problems of
- * the fleet, or each rollout would raise an alarm on all instances.
+ * The titles for the reasons why an instance is not ready during a rollout. If these reasons
+ * counted as problems, each rollout would raise an alarm on all instances.
  */
 const TRANSITIONS = new Map([
   ['starting', 'Starting'],

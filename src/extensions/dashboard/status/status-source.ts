@@ -1,4 +1,4 @@
-/** Provides the status of an instance to each of its processes, when somebody asks for it. */
+/** Provides the status of an instance to each of its processes, only on request. */
 import type { Clock } from '../../../base/clock.ts';
 import { withDeadline } from '../../../base/clock.ts';
 import { SluiceError } from '../../../base/errors.ts';
