@@ -68,7 +68,8 @@ const FLAG_HINTS: Readonly<Record<string, string>> = {
   'unsigned-peers': 'set SLUICE_PEER_SECRET to the same value on all instances',
   'no-redis': 'use --redis redis://127.0.0.1:6379',
   'forgotten-quota': 'use --redis, or a configuration file with data: <directory>',
-  'large-fleet': 'use --redis instead of --peers; see docs/concepts/fleet-sizes.md',
+  'large-fleet':
+    'use --redis instead of --peers; see docs/guides/size-a-fleet.md#maximum-fleet-size',
   'made-up-keys': 'use a configuration file, and add a limit with key: ip',
 };
 

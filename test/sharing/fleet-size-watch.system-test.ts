@@ -64,5 +64,5 @@ test('an instance warns when its 32nd peer joins a mesh', async (t) => {
 
   await eventually('the warning is logged', () => warnings.length > 0);
   assert.partialDeepStrictEqual(warnings, [{ sharing: 'mesh', instances: 33 }]);
-  assert.match(JSON.stringify(warnings), /use sharing: gossip.*docs\/concepts\/fleet-sizes\.md/);
+  assert.match(JSON.stringify(warnings), /use sharing: gossip.*docs\/guides\/size-a-fleet\.md/);
 });

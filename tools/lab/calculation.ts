@@ -10,7 +10,7 @@ export const MAX_SIMULATED_INSTANCES = 500;
 const GOSSIP_FANOUT = 3;
 /** The largest fleet that has run against a real Redis, in `npm run bench -- fleet`. */
 const MAX_TESTED_WITH_REDIS = 1_000;
-const PAGE = 'docs/concepts/fleet-sizes.md';
+const PAGE = 'docs/guides/size-a-fleet.md#maximum-fleet-size';
 
 /** Whether the lab can simulate a fleet of this size. One instance has nothing to share. */
 export function canSimulate(instances: number): boolean {

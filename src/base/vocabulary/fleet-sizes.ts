@@ -1,6 +1,6 @@
 /**
  * The largest recommended fleet for each sharing strategy. The log and `sluice check` warn about a
- * larger fleet. docs/concepts/fleet-sizes.md has the evidence, and a test compares that page with
+ * larger fleet. docs/guides/size-a-fleet.md has the evidence, and a test compares that page with
  * this file.
  */
 import type { SharingName } from './sharings.ts';
@@ -44,6 +44,6 @@ export function warningIfOutgrown(
     message: `the fleet has outgrown sharing: ${sharing}`,
     hint:
       `${sharing} is recommended for up to ${size.maxInstances} instances; ` +
-      `${size.nextStep}; see docs/concepts/fleet-sizes.md`,
+      `${size.nextStep}; see docs/guides/size-a-fleet.md#maximum-fleet-size`,
   };
 }

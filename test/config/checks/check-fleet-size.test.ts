@@ -30,7 +30,8 @@ function check(sharings: readonly string[], discovery: object, more: object = {}
 test('a list of hosts above the size causes one warning, with the next step', () => {
   assert.deepEqual(check(['mesh', 'mesh', 'gossip'], { hosts: hosts(33) }), [
     'with 33 instances, the fleet has outgrown sharing: mesh (mesh is recommended for up to 32 ' +
-      'instances; use sharing: gossip, random-leaders or redis; see docs/concepts/fleet-sizes.md)',
+      'instances; use sharing: gossip, random-leaders or redis; ' +
+      'see docs/guides/size-a-fleet.md#maximum-fleet-size)',
   ]);
   assert.equal(check(['mesh', 'random-leaders'], { hosts: hosts(200) }).length, 2);
 });

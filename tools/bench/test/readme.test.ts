@@ -33,7 +33,7 @@ function rowsOf(path: string): Map<string, string[]> {
 it('the table of the README shows the measurements, the simulation and the fleet sizes', () => {
   const shown = rowsOf('README.md');
   const measured = rowsOf('tools/bench/README.md');
-  const sizes = rowsOf('docs/concepts/fleet-sizes.md');
+  const sizes = rowsOf('docs/guides/size-a-fleet.md');
   const lab = readPage('docs/concepts/sharing.md').text.matchAll(/^([a-z-]+) .* % +([\d.]+) % /gm);
   const simulated = new Map(Array.from(lab, ([, name, excess]) => [name, Number(excess)]));
 
