@@ -11,7 +11,7 @@ import { requireServer } from '../support/servers/servers.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 
-const GUIDE = readPage('docs/guides/compare-with-envoys-rate-limit-service.md');
+const GUIDE = readPage('docs/guides/replace-envoys-rate-limit-service.md');
 
 /** The block that contains `text`. */
 function readBlock(text: string): unknown {

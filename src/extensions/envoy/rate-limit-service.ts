@@ -183,7 +183,7 @@ export class RateLimitService {
   /** Answers a call that exceeds a bound. Clients can cause this, so `onFailure` is ignored. */
   #refuse(reason: string): Response {
     if (this.#warnings.tryAcquire(reason)) {
-      const hint = 'see docs/reference/envoy.md#memory-and-size-limits';
+      const hint = 'see docs/guides/replace-envoys-rate-limit-service.md#memory-and-size-limits';
       const fields = { reason, hint };
       this.#logger.warn(
         fields,

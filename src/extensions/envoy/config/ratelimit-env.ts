@@ -64,7 +64,9 @@ export function configFromEnv(given: Env, hasIpv6 = hasIpv6Address()): QuickResu
   if ('errors' in result) return { errors: result.errors.map(lineOf) };
 
   const ignored = ignoredVariables(given).map(
-    (name) => `${name}: no effect (remove it; see docs/reference/envoy.md#differences)`,
+    (name) =>
+      `${name}: no effect (remove it; ` +
+      'see docs/guides/replace-envoys-rate-limit-service.md#differences)',
   );
   return {
     config: result.config,

@@ -192,9 +192,10 @@ test('each variable that is set and ignored causes a warning, without its value'
     // Kubernetes sets this variable for a Service with the name `redis`.
     REDIS_SERVICE_HOST: '10.0.0.1',
   });
+  const hint = 'remove it; see docs/guides/replace-envoys-rate-limit-service.md#differences';
   assert.deepEqual('warnings' in result && result.warnings, [
-    'GRPC_MAX_CONNECTION_AGE: no effect (remove it; see docs/reference/envoy.md#differences)',
-    'REDIS_PERSECOND_AUTH: no effect (remove it; see docs/reference/envoy.md#differences)',
+    `GRPC_MAX_CONNECTION_AGE: no effect (${hint})`,
+    `REDIS_PERSECOND_AUTH: no effect (${hint})`,
   ]);
 });
 
