@@ -1,6 +1,7 @@
 /**
  * The messages with which instances agree on leaders and move counters, and their validation.
- * docs/concepts/peer-protocols.md outlines the protocol. Checks travel as calls (`peer-calls.ts`).
+ * docs/contributing/peer-protocols.md outlines the protocol. Checks travel as calls
+ * (`peer-calls.ts`).
  *
  * In a handover, a new instance sends `report`, and gets a copy of the counters with `replicate`.
  * It then sends `claim`, and the leader answers `given` with its last changes. In a takeover, the
