@@ -25,14 +25,14 @@ interface Received {
   readonly headers: IncomingHttpHeaders;
 }
 
-const PROXY = 'docs/guides/put-sluice-in-front-of-an-application.md';
+const TUTORIAL = 'docs/tutorial/README.md';
 const ROUTES = 'docs/guides/route-requests.md';
 const HTTPS = 'docs/guides/serve-https.md';
 const INSTALL = 'docs/guides/install.md';
 const CLIENT_ADDRESS = 'docs/guides/find-the-client-address.md';
 const MIGRATION = 'docs/guides/migrate-from-another-proxy.md';
 
-const CONFIGURATIONS = [PROXY, ROUTES, HTTPS]
+const CONFIGURATIONS = [TUTORIAL, ROUTES, HTTPS]
   .flatMap((path) => readPage(path).blocks)
   .filter(({ info }) => info === 'yaml')
   .map(({ text }) => text);
@@ -98,8 +98,8 @@ describe('the guides to proxying, routes, HTTPS and the client address', () => {
   const received = async (...args: Parameters<typeof get>): Promise<Received> =>
     (await get(...args)).json() as Received;
 
-  it('Local application: forwards requests and WebSockets', async () => {
-    await using app = await start(readRecipe('Limit the clients of a local application', PROXY));
+  it('Tutorial: forwards requests and WebSockets', async () => {
+    await using app = await start(readRecipe('Write a configuration file', TUTORIAL));
     assert.equal((await received(app, '/a?b=c')).url, '/a?b=c');
     const socket = new WebSocket(`ws://127.0.0.1:${app.port}/`);
     const [message] = await new Promise<unknown[]>((resolve) =>
@@ -107,7 +107,7 @@ describe('the guides to proxying, routes, HTTPS and the client address', () => {
     );
     assert.equal(String(message), 'hello');
     socket.terminate();
-    assert.equal((await get(app)).header('ratelimit-policy'), '"per-client";q=100;w=60');
+    assert.equal((await get(app)).header('ratelimit-policy'), '"per-address";q=1000;w=60');
   });
 
   it('Behind a load balancer: counts each client, whatever addresses it forges', async () => {
