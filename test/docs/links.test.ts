@@ -121,12 +121,13 @@ describe('links in the documentation', () => {
     );
   });
 
-  it('in the index include every page', () => {
-    const index = readPage('docs/README.md').links.map(({ target }) => target.split('#')[0]);
+  it('in the list of all pages include every page', () => {
+    const list = 'docs/all-pages.md';
+    const listed = readPage(list).links.map(({ target }) => target.split('#')[0]);
     const missing = allPages()
       .map(({ path }) => path)
-      .filter((path) => path.startsWith('docs/') && path !== 'docs/README.md')
-      .filter((path) => !index.includes(path.slice('docs/'.length)));
+      .filter((path) => path.startsWith('docs/') && path !== list)
+      .filter((path) => !listed.includes(path.slice('docs/'.length)));
     assert.deepEqual(missing, []);
   });
 });

@@ -53,8 +53,9 @@ export default withMermaid({
   themeConfig: {
     logo: iconUrl,
     nav: [
+      { text: 'Documentation', link: '/docs/' },
       { text: 'Tutorial', link: '/docs/tutorial/' },
-      { text: 'All pages', link: '/docs/' },
+      { text: 'All pages', link: '/docs/all-pages' },
       { text: 'Changelog', link: '/CHANGELOG' },
     ],
     sidebar: readSidebar(),
@@ -93,7 +94,9 @@ function searchableHtml(
   page: { relativePath: string },
   markdown: { render(source: string, page: object): string },
 ): string {
-  return page.relativePath.startsWith('docs/') ? markdown.render(source, page) : '';
+  const path = page.relativePath;
+  const isForUsers = path.startsWith('docs/') && !path.startsWith('docs/contributing/');
+  return isForUsers ? markdown.render(source, page) : '';
 }
 
 /**

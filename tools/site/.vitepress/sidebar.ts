@@ -1,4 +1,4 @@
-/** Takes the navigation of the site from the table of contents in docs/README.md. */
+/** Takes the navigation of the site from the table of contents in docs/all-pages.md. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DefaultTheme } from 'vitepress';
@@ -9,9 +9,8 @@ const LISTED_PAGE = /^\| \[(?<title>.+?)\]\((?<path>[\w/-]+\.md)\)/gm;
 
 /** Returns a group for each section of the table of contents, with the pages of its table. */
 export function readSidebar(): DefaultTheme.SidebarItem[] {
-  const [_introduction, ...sections] = readFileSync(join(ROOT, 'docs/README.md'), 'utf8').split(
-    /^## /m,
-  );
+  const contents = readFileSync(join(ROOT, 'docs/all-pages.md'), 'utf8');
+  const [_introduction, ...sections] = contents.split(/^## /m);
 
   return sections.map((section) => ({
     text: section.slice(0, section.indexOf('\n')),
