@@ -1,52 +1,15 @@
 /** Types the commands of the tutorial into a shell, on free ports, and compares their output. */
 import assert from 'node:assert/strict';
-import { appendFileSync, rmSync, symlinkSync } from 'node:fs';
-import { delimiter, dirname, join } from 'node:path';
-import { createInterface } from 'node:readline';
+import { appendFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { it } from 'node:test';
 import type { Block } from '../support/docs/markdown.ts';
-import { ROOT, readSections } from '../support/docs/markdown.ts';
-import { spawnOwned } from '../support/machine/child.ts';
+import { readSections } from '../support/docs/markdown.ts';
+import { startShell } from '../support/docs/shell.ts';
 import { freePort } from '../support/machine/free-port.ts';
-import { temporaryFolder } from '../support/machine/temporary-folder.ts';
-import { requireServer } from '../support/servers/servers.ts';
 
 const PAGE = 'docs/tutorial/README.md';
 const PORT = /\b(?:3000|6380|808[0-2]|908[6-8])\b/g;
-const END_OF_OUTPUT = 'end of the output';
-
-/** A shell in an empty folder, with the `sluice` command. Its jobs end when it is disposed. */
-function startShell() {
-  const home = temporaryFolder('tutorial');
-  symlinkSync(join(ROOT, 'bin/sluice.cjs'), join(home, 'sluice'));
-  const programs = [home, dirname(process.execPath), dirname(requireServer('redis-server'))];
-  const child = spawnOwned('bash', [], {
-    cwd: home,
-    env: { PATH: [...programs, process.env['PATH']].join(delimiter), TMPDIR: home },
-    stdio: ['pipe', 'pipe', 'inherit'],
-    detached: true,
-  });
-  const { stdin, stdout, pid } = child;
-  assert.ok(stdin && stdout && pid);
-  const lines = createInterface({ input: stdout })[Symbol.asyncIterator]();
-
-  return {
-    /** Resolves with the standard output of the commands. */
-    async run(commands: string): Promise<string> {
-      stdin.write(`${commands}\nprintf '\\n${END_OF_OUTPUT}\\n'\n`);
-      const output: string[] = [];
-      for (let line = await lines.next(); !line.done; line = await lines.next()) {
-        if (line.value === END_OF_OUTPUT) return output.join('\n');
-        output.push(line.value);
-      }
-      throw new Error(`the shell has ended during: ${commands}`);
-    },
-    [Symbol.dispose](): void {
-      process.kill(-pid, 'SIGKILL');
-      rmSync(home, { recursive: true, force: true });
-    },
-  };
-}
 
 /** Returns the blocks between the installation and the demo, with free ports. */
 async function readSteps(): Promise<readonly Block[]> {

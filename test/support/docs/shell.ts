@@ -1,0 +1,44 @@
+/** Runs the commands of a page as a reader who types them into one terminal. */
+import assert from 'node:assert/strict';
+import { rmSync, symlinkSync } from 'node:fs';
+import { delimiter, dirname, join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { spawnOwned } from '../machine/child.ts';
+import { temporaryFolder } from '../machine/temporary-folder.ts';
+import { requireServer } from '../servers/servers.ts';
+import { ROOT } from './markdown.ts';
+
+const END_OF_OUTPUT = 'end of the output';
+
+/** A shell in an empty folder, with the `sluice` command. Its jobs end when it is disposed. */
+export function startShell() {
+  const home = temporaryFolder('shell');
+  symlinkSync(join(ROOT, 'bin/sluice.cjs'), join(home, 'sluice'));
+  const programs = [home, dirname(process.execPath), dirname(requireServer('redis-server'))];
+  const child = spawnOwned('bash', [], {
+    cwd: home,
+    env: { PATH: [...programs, process.env['PATH']].join(delimiter), TMPDIR: home },
+    stdio: ['pipe', 'pipe', 'inherit'],
+    detached: true,
+  });
+  const { stdin, stdout, pid } = child;
+  assert.ok(stdin && stdout && pid);
+  const lines = createInterface({ input: stdout })[Symbol.asyncIterator]();
+
+  return {
+    /** Resolves with the standard output of the commands. */
+    async run(commands: string): Promise<string> {
+      stdin.write(`${commands}\nprintf '\\n${END_OF_OUTPUT}\\n'\n`);
+      const output: string[] = [];
+      for (let line = await lines.next(); !line.done; line = await lines.next()) {
+        if (line.value === END_OF_OUTPUT) return output.join('\n');
+        output.push(line.value);
+      }
+      throw new Error(`the shell has ended during: ${commands}`);
+    },
+    [Symbol.dispose](): void {
+      process.kill(-pid, 'SIGKILL');
+      rmSync(home, { recursive: true, force: true });
+    },
+  };
+}
