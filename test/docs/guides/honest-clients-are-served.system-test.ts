@@ -40,6 +40,8 @@ const TOKENS = { input: 25_000, cached: 0, output: 100 };
 
 const API_KEY = 'sk-ada';
 const CUSTOMER: Fields = { Authorization: `Bearer ${API_KEY}` };
+/** A customer of the guide "Sell an API". */
+const BUYER: Fields = { 'X-Api-Key': API_KEY };
 const TENANT: Fields = { 'X-Tenant': 'acme' };
 
 /** A response that the application is still sending. */
@@ -261,20 +263,20 @@ describe('an honest visitor', () => {
   it('sends a long query and a long prompt on the free plan, during slow downloads', async () => {
     await using site = await startSite(GUIDES.selling);
     await site.registerCustomer({ team: 'acme' });
-    const finishDownloads = await startDownloads(site, '/exports/slow', CUSTOMER);
+    const finishDownloads = await startDownloads(site, '/exports/slow', BUYER);
 
-    await assertArrives(site, '/graphql', LONG_QUERY, CUSTOMER);
-    await assertArrives(site, '/v1/chat/completions', LONG_CHAT, CUSTOMER);
+    await assertArrives(site, '/graphql', LONG_QUERY, BUYER);
+    await assertArrives(site, '/v1/chat/completions', LONG_CHAT, BUYER);
 
     await finishDownloads();
-    assert.equal((await site.send({ path: '/usage', headers: CUSTOMER })).status, 200);
+    assert.equal((await site.send({ path: '/usage', headers: BUYER })).status, 200);
   });
 
   it('is served as a customer after Retry-After', async () => {
     await using site = await startSite(GUIDES.selling, { 'rate: 100/1m': 'rate: 3/2s' });
     await site.registerCustomer({ team: 'acme' });
 
-    await assertServedAfterRetry(site, '/', CUSTOMER);
+    await assertServedAfterRetry(site, '/', BUYER);
   });
 
   it('sends long prompts to both APIs within a budget', async () => {

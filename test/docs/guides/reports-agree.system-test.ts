@@ -161,8 +161,8 @@ it('an operator who sells an API sees what a paying team sees', async () => {
   await using app = await startGuide(GUIDES.selling);
   await put(app, '/v1/customers/abc', { team: 'acme', plan: 'pro', label: 'Shop' });
   await put(app, '/v1/customers/def', { team: 'acme', plan: 'pro' });
-  for (let i = 0; i < 19; i++) await request({ port: app.port, headers: { Authorization: 'abc' } });
-  const reply = await request({ port: app.port, headers: { Authorization: 'Bearer abc' } });
+  for (let i = 0; i < 19; i++) await request({ port: app.port, headers: { 'X-Api-Key': 'abc' } });
+  const reply = await request({ port: app.port, headers: { 'X-Api-Key': 'abc' } });
 
   const team = { key: 'acme', plan: 'plan pro' };
   const monthly = quotaInHeaders(reply, 'monthly');

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import type { RequestListener } from 'node:http';
 import { json } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
+import { runInNewContext } from 'node:vm';
 import OpenAI from 'openai';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { Reply } from '../../support/clients/http.ts';
@@ -14,7 +15,7 @@ import {
   readFinalFile,
   readStepsFrom,
 } from '../../support/docs/guide.ts';
-import { readPage } from '../../support/docs/markdown.ts';
+import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import { LLM_FORMATS, totalOf } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startInProcess } from '../../support/instances/app.ts';
@@ -25,8 +26,8 @@ import { PATIENCE } from '../../support/time/patience.ts';
 import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const GUIDE = GUIDES.selling;
-const FREE = { team: 'acme' };
-const PRO = { team: 'acme', plan: 'pro' };
+const FREE = { label: 'ACME Corp', team: 'acme' };
+const PRO = { ...FREE, plan: 'pro' };
 
 interface UsageRow {
   readonly key: string;
@@ -74,7 +75,7 @@ async function register({ adminPort }: RunningApp, key: string, record: object):
 }
 
 function call({ port }: RunningApp, key: string, path = '/'): Promise<Reply> {
-  return request({ port, path, headers: { Authorization: `Bearer ${key}` } });
+  return request({ port, path, headers: { 'X-Api-Key': key } });
 }
 
 /** Sends one request for each key, in order. */
@@ -111,14 +112,14 @@ for (const { title, text } of readStepsFrom('Accept only your API keys', GUIDE))
 
       await register(app, 'abc', FREE);
       assert.deepEqual(await statusesOf(app, 'abc', 'xyz'), [200, 401]);
-      assert.equal(await statusWith({ 'X-Api-Key': 'abc' }), 401);
-      assert.equal(await statusWith({ Authorization: 'Bearer xyz', 'X-Api-Key': 'abc' }), 401);
+      assert.equal(await statusWith({ Authorization: 'Bearer abc' }), 401);
+      assert.equal(await statusWith({ Authorization: 'Bearer abc', 'X-Api-Key': 'xyz' }), 401);
       assert.match(
         (await call(app, 'abc')).header('ratelimit-policy') ?? '',
         /^"per-key";q=100;w=60, "per-address";q=300;w=60/,
       );
 
-      const block = { port: app.adminPort, path: '/v1/blocked/header:authorization=abc' };
+      const block = { port: app.adminPort, path: '/v1/blocked/header:x-api-key=abc' };
       const headers = { 'Content-Type': 'application/json' };
       await request({ ...block, method: 'PUT', headers, body: '{"reason":"revoked"}' });
       assert.deepEqual(await statusesOf(app, 'abc'), [403]);
@@ -133,7 +134,7 @@ for (const { title, text } of readStepsFrom('Accept only your API keys', GUIDE))
         response.end(JSON.stringify(headers));
       });
       await register(shop.app, 'abc', FREE);
-      const headers = { Authorization: 'Bearer abc', 'X-Api-Key': 'revoked', X_Api_Key: 'revoked' };
+      const headers = { 'X-Api-Key': 'abc', Authorization: 'Bearer revoked', X_Api_Key: 'revoked' };
       const reply = await request({ port: shop.app.port, headers });
       assert.equal(reply.status, 200);
       assert.doesNotMatch(reply.text(), /revoked/);
@@ -187,7 +188,7 @@ for (const { title, text } of readStepsFrom('Set a monthly quota', GUIDE)) {
       await register(app, 'abc', PRO);
       {
         await using connection = await HttpConnection.open(app.port);
-        const headers = { Authorization: 'Bearer abc' };
+        const headers = { 'X-Api-Key': 'abc' };
         connection.write(formatRequest({ port: app.port, path: '/hang', headers }));
         await eventually('the API has the request', () => server.requests === 1);
       }
@@ -216,7 +217,7 @@ describe('the usage of a team', () => {
     await using shop = await startShop(text);
     const { app } = shop;
     await register(app, 'abc', PRO);
-    await register(app, 'def', PRO);
+    await register(app, 'def', { ...PRO, label: 'ACME staging' });
     await call(app, 'def');
 
     const quota = await call(app, 'abc', '/usage');
@@ -264,9 +265,40 @@ it('the monthly quota resets on the day of its calendar, also when clocks change
 
 describe('LLM tokens', () => {
   const file = readFinalFile(GUIDE);
-  const clientOf = ({ url }: RunningApp, apiKey: string): OpenAI.Chat.Completions =>
-    new OpenAI({ baseURL: `${url}/v1`, apiKey, maxRetries: 0 }).chat.completions;
+  const clientCode = readRecipe('5. Sell LLM tokens', GUIDE, 'js');
+  /** Creates a client of OpenAI's SDK with the guide's line of code. */
+  const clientOf = ({ url }: RunningApp, apiKey: string): OpenAI.Chat.Completions => {
+    const client: OpenAI = runInNewContext(clientCode, { OpenAI, baseURL: `${url}/v1`, apiKey });
+    return client.withOptions({ maxRetries: 0 }).chat.completions;
+  };
   const question = { model: 'test', messages: [{ role: 'user' as const, content: 'Hi' }] };
+
+  it('are sold to an unchanged SDK only if the file checks Authorization instead', async () => {
+    const respondWithHeaders: RequestListener = ({ headers }, response) => {
+      const tokens = { input: 5, cached: 0, output: 1 };
+      response.setHeader('content-type', 'application/json');
+      response.end(JSON.stringify(LLM_FORMATS.chat.response(JSON.stringify(headers), tokens)));
+    };
+    const ask = ({ url }: RunningApp): Promise<unknown> =>
+      new OpenAI({ baseURL: `${url}/v1`, apiKey: 'sk-acme' }).chat.completions.create(question);
+
+    await using shop = await startShop(file);
+    await register(shop.app, 'sk-acme', FREE);
+    await assert.rejects(ask(shop.app), OpenAI.AuthenticationError);
+
+    const changedFile = file
+      .replaceAll('header:x-api-key', 'header:authorization')
+      .replace('remove: [Authorization]', 'remove: [X-Api-Key]');
+    await using changed = await startShop(changedFile, respondWithHeaders);
+    await register(changed.app, 'sk-acme', FREE);
+    assert.doesNotMatch(JSON.stringify(await ask(changed.app)), /sk-acme/);
+    assert.deepEqual(await statusesOf(changed.app, 'sk-acme'), [401]);
+
+    const headers = { Authorization: 'Bearer sk-acme', 'X-Api-Key': 'revoked' };
+    const reply = await request({ port: changed.app.port, headers });
+    assert.equal(reply.status, 200);
+    assert.doesNotMatch(reply.text(), /revoked/);
+  });
 
   it('of parallel calls are at most twice the free quota', async () => {
     let used = 0;
@@ -321,8 +353,8 @@ describe('LLM tokens', () => {
       method: 'POST',
       path: '/v1/chat/completions',
       headers: {
-        Authorization: 'Bearer abc',
-        'X-Api-Key': 'xyz',
+        Authorization: 'Bearer xyz',
+        'X-Api-Key': 'abc',
         'Content-Type': 'application/json',
       },
       body: JSON.stringify(question),

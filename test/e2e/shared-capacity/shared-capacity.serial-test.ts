@@ -291,7 +291,7 @@ describe(`one hostile client, with seed ${chosenSeed}`, { concurrency: true }, (
       cost: 'llm-tokens',
     });
 
-    await using site = await startSite(recipe, 'authorization');
+    await using site = await startSite(recipe, 'x-api-key');
     await attackBudget(site, 'tokens', 1);
   });
 
