@@ -31,7 +31,7 @@ it('the chart gets that file, with the three changes that the guide names', () =
 });
 
 it("the steps add up to the chart's example, which the last page shows", () => {
-  const shown = readRecipe('7. Keep the finished file', MAIN_PATH.rollOut, 'yaml values');
+  const shown = readRecipe('6. Keep the finished file', MAIN_PATH.rollOut, 'yaml values');
 
   assert.deepEqual(VALUES.finished, RECOMMENDED);
   assert.deepEqual(parse(shown), RECOMMENDED);

@@ -75,14 +75,9 @@ export async function rollOutALimit(release: Release): Promise<void> {
     await terminal.waitFor(podsInShadowMode.replaceAll(', shadow mode', ''));
     await terminal.check(allAreThrottled);
 
-    const [lookUp, reset, passesAgain] = ROLL_OUT.section('5. ');
-    await terminal.waitFor(lookUp);
-    await terminal.check(reset);
-    await terminal.waitFor(passesAgain);
-
-    const [setPlan, hasPlan] = ROLL_OUT.section('6. ');
+    const [setPlan, passesAgain] = ROLL_OUT.section('5. ');
     await terminal.check(setPlan);
-    await terminal.waitFor(hasPlan);
+    await terminal.waitFor(passesAgain);
   });
 
   await upgrade(release, ROLL_OUT, VALUES.finished);
