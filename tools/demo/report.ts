@@ -11,19 +11,20 @@ const NAME_WIDTH = 12;
 const COLUMN_WIDTHS = [10, 16, 29];
 
 /**
- * Returns one line for each server: its address, or why it is left out. If Redis is left out, the
+ * Returns the addresses of each server, or why it is left out. If Redis is left out, the
  * details follow, such as the command that installs it.
  */
 export function addressLines(stack: Stack, grafana: Grafana | undefined): string[] {
-  const { instances, applicationUrl, redis, etcdUrl, prometheus } = stack;
+  const { instances, peerAddresses, applicationUrl, redis, etcdUrl, prometheus } = stack;
   const line = (name: string, text: string): string => `${name.padEnd(NAME_WIDTH)}${text}`;
   const withoutGrafana = 'left out: import helm/sluice/dashboards/*.json into yours';
   const grafanaText = grafana === undefined ? withoutGrafana : `${grafana.url}/dashboards`;
 
   return [
-    ...instances.map(({ url, adminUrl }, i) => {
-      return line(`instance ${i + 1}`, `${url}   dashboard ${adminUrl}`);
-    }),
+    ...instances.flatMap(({ url, adminUrl }, i) => [
+      line(`instance ${i + 1}`, `${url}   dashboard ${adminUrl}`),
+      line('', `The dashboard names it by its peer address, ${peerAddresses[i]}.`),
+    ]),
     line('shop', applicationUrl),
     line('Redis', redisText(redis)),
     line('etcd', etcdUrl ?? 'not installed (etcd, etcdctl): checkout shares by random-leaders'),

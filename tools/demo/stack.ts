@@ -44,6 +44,8 @@ const MAX_START_ATTEMPTS = 3;
 /** The running programs of the demo. Disposing of the stack stops them. */
 export interface Stack extends AsyncDisposable {
   readonly instances: readonly Gateway[];
+  /** The peer address of each instance, which is its name on the dashboard. */
+  readonly peerAddresses: readonly string[];
   readonly limits: readonly ShopLimit[];
   readonly decisionTimes: DecisionTimes;
   readonly applicationUrl: string;
@@ -83,7 +85,8 @@ async function startServers(options: DemoOptions, stop: AbortSignal): Promise<St
 
   const decisionTimes = new DecisionTimes();
   const onLogLine = (line: string): void => decisionTimes.addLogLine(line);
-  const configs = await instanceConfigs(options.ports, application.url, stores);
+  const peerAddresses = await freePeerAddresses();
+  const configs = await instanceConfigs(options.ports, peerAddresses, application.url, stores);
   stop.throwIfAborted();
   const starts = configs.map(async (config) => {
     return started.use(await startAsChildProcess({ config, onLogLine }));
@@ -103,6 +106,7 @@ async function startServers(options: DemoOptions, stop: AbortSignal): Promise<St
   const servers = started.move();
   return {
     instances,
+    peerAddresses,
     limits: shopLimits(stores),
     decisionTimes,
     applicationUrl: application.url,
@@ -139,10 +143,18 @@ function startApplication(): ReturnType<typeof startUpstream> {
   });
 }
 
-async function instanceConfigs(ports: Ports, application: string, stores: Stores) {
-  const allPeers: string[] = [];
-  while (allPeers.length < INSTANCE_COUNT) allPeers.push(loopback(await freePort()));
+async function freePeerAddresses(): Promise<string[]> {
+  const addresses: string[] = [];
+  while (addresses.length < INSTANCE_COUNT) addresses.push(loopback(await freePort()));
+  return addresses;
+}
 
+async function instanceConfigs(
+  ports: Ports,
+  allPeers: readonly string[],
+  application: string,
+  stores: Stores,
+) {
   const configs: object[] = [];
   for (const [i, peer] of allPeers.entries()) {
     const port = ports.gateways[i] ?? (await usualOrFreePort(FIRST_GATEWAY_PORT + i, ports));

@@ -93,6 +93,16 @@ describe('npm run demo', () => {
     assert.match(demo.output(), /Logins of 203\.0\.113\.66: .*throttled[\s\S]*: 15 banned\./);
     assert.equal(demo.output(), stripVTControlCharacters(demo.output()));
 
+    // The dashboard names the instances as the demo has announced.
+    const announced = demo.output().match(/(?<=its peer address, )\S+(?=\.$)/gm) ?? [];
+    await eventually('the dashboard names all instances', async () => {
+      const response = await fetch(`${dashboard}/v1/snapshot?fleet=true`);
+      const { limits } = (await response.json()) as Snapshot;
+      const shares = limits.find(({ name }) => name === 'search')?.traffic?.byInstance;
+      assert.deepEqual(shares?.map(({ name }) => name).sort(), announced.toSorted());
+      return true;
+    });
+
     // The names of the clients have survived the outage.
     const top = await fetch(`${dashboard}/v1/top?limit=search`);
     assert.match(await top.text(), /"label":"price-bot"/);
