@@ -22,7 +22,7 @@ interface Picture {
   readonly colorScheme: 'light' | 'dark';
   /** In pixels. */
   readonly width: number;
-  /** Whether the picture ends after the first row of panels. */
+  /** Whether the picture leaves out the decision times, and ends after the throttled clients. */
   readonly isCropped?: true;
 }
 
@@ -38,6 +38,8 @@ const PICTURES: readonly Picture[] = [
 const WINDOW_HEIGHT = 930;
 /** In pixels. The space below the panels of a cropped picture. */
 const MARGIN = 14;
+/** The time in which a chart adapts to a new width of its panel. */
+const RESIZE_MS = 2_000;
 
 const DEMO = fileURLToPath(new URL('./run.ts', import.meta.url));
 /** The demo prints this line when its steady attack begins. */
@@ -98,9 +100,17 @@ async function photograph(
   stdout.write(`saved ${path}\n`);
 }
 
-/** Photographs the overview from its top to the end of the first row of panels. */
+/**
+ * Photographs the overview from its top to the throttled clients. It leaves out the panels of the
+ * decision time, which name strategies that a reader of the README has not met yet.
+ */
 async function topOfOverview(page: Page, width: number): Promise<Buffer> {
-  const panels = await page.locator('#charts').boundingBox();
+  await page.locator('#latency-panel, #latency-chart-panel').evaluateAll((panels) => {
+    for (const panel of panels) panel.style.display = 'none';
+  });
+  await page.waitForTimeout(RESIZE_MS);
+
+  const panels = await page.locator('#throttled-panel').boundingBox();
   assert.ok(panels !== null);
   const clip = { x: 0, y: 0, width, height: panels.y + panels.height + MARGIN };
   return page.screenshot({ clip });
