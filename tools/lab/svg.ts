@@ -1,4 +1,4 @@
-/** The frame, the styles and the elements that all charts of the lab share. */
+/** The frame, the styles and the elements of the lab's charts and of the README's chart. */
 import * as Plot from '@observablehq/plot';
 import { parseHTML } from 'linkedom';
 

@@ -1,4 +1,4 @@
-/** Stores two runs of the comparison of limits, and writes their tables into the pages. */
+/** Stores two runs of the comparison of limits, and shows them as tables and as a picture. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,11 +6,14 @@ import { PUBLISHED_FILES } from '../published.ts';
 import { writeResults } from '../results.ts';
 import type { LimitsRun } from './counts.ts';
 import { findDisagreements } from './counts.ts';
-import { formatComparison, formatSummary } from './tables.ts';
+import { describePicture, drawPicture } from './picture.ts';
+import { formatComparison } from './tables.ts';
 
 const STORED = join(import.meta.dirname, 'published.json');
-const README = join(import.meta.dirname, '../../../README.md');
-/** Invisible link definitions enclose the generated tables. */
+const ROOT = join(import.meta.dirname, '../../..');
+const README = join(ROOT, 'README.md');
+const PICTURE = 'docs/images/limits.svg';
+/** Invisible link definitions enclose the generated part of a page. */
 const GENERATED = /(?<=^\[limits-start\]: .*\n)[\s\S]*?(?=^\[limits-end\]: )/m;
 
 /**
@@ -35,12 +38,13 @@ export function readPublishedLimits(): [LimitsRun, LimitsRun] {
   return JSON.parse(readFileSync(STORED, 'utf8'));
 }
 
-/** Returns the text of each page with the tables of these runs, by its path. */
+/** Returns the text of each page and of the picture for these runs, by its path. */
 export function filesWithLimits(runs: readonly LimitsRun[]): [path: string, text: string][] {
   const { page } = PUBLISHED_FILES;
   return [
-    [page, withTables(page, formatComparison(runs))],
-    [README, withTables(README, formatSummary(runs))],
+    [page, withGenerated(page, formatComparison(runs))],
+    [README, withGenerated(README, `![${describePicture(runs)}](${PICTURE})`)],
+    [join(ROOT, PICTURE), drawPicture(runs)],
   ];
 }
 
@@ -50,7 +54,7 @@ function readRun(file: string): LimitsRun {
   return run;
 }
 
-function withTables(path: string, markdown: string): string {
+function withGenerated(path: string, markdown: string): string {
   const text = readFileSync(path, 'utf8');
   assert(GENERATED.test(text), `${path} needs [limits-start] and [limits-end]`);
   return text.replace(GENERATED, () => `\n${markdown}\n\n`);

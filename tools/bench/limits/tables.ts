@@ -73,61 +73,6 @@ function figuresOf(outage: OutageName): Figure[] {
   ];
 }
 
-const SUMMARY: readonly Figure[] = [
-  {
-    title: 'A client floods: requests allowed in its busiest 60 seconds',
-    ideal: '100',
-    format: range(({ healthy }) => healthy.floodBusiestMinute),
-  },
-  {
-    title: 'The flood continues: requests allowed per minute',
-    ideal: '100',
-    format: range(({ healthy }) => healthy.floodLastMinute),
-  },
-  {
-    title: 'A Redis Cluster fails over, and a new flood begins: allowed, out of 800',
-    ideal: '100',
-    format: range(({ failover }) => failover.newFloodAllowed),
-  },
-  {
-    title: 'In that failover, one connection uses 95% of its limit: failed, out of 95',
-    ideal: '0',
-    format: failures('failover', 'nearLimit'),
-  },
-  {
-    title: 'The only Redis is down for 10 seconds: failed requests of light users, out of 175',
-    ideal: '0',
-    format: failures('crash', 'steady'),
-  },
-  {
-    title: 'A new flood runs during that outage and 10 seconds longer: allowed, out of 800',
-    ideal: '100',
-    format: range(({ crash }) => crash.newFloodAllowed),
-  },
-  {
-    title: 'In that outage, one instance gets a burst within the limit: failed, out of 60',
-    ideal: '0',
-    format: failures('crash', 'burst'),
-  },
-];
-
-const SUMMARY_COLUMNS = [
-  { fleet: FLEETS.sluice, heading: 'Sluice (sliding window)' },
-  { fleet: FLEETS.envoyLocal, heading: 'Envoy (fixed window in Redis, local bucket of 60)' },
-  { fleet: FLEETS.traefik, heading: 'Traefik (bucket of 60, fails closed)' },
-  { fleet: FLEETS.nginxDivided, heading: 'nginx (no Redis, a third per instance)' },
-];
-
-/** Returns the small table of the README, which has one configuration of each product. */
-export function formatSummary(runs: readonly LimitsRun[]): string {
-  const headings = SUMMARY_COLUMNS.map(({ heading }) => heading);
-  const columns = SUMMARY_COLUMNS.map(({ fleet }) => resultsOf(runs, fleet.title));
-  return table(
-    ['Situation', 'Ideal', ...headings],
-    SUMMARY.map(({ title, ideal, format }) => [title, ideal, ...columns.map(format)]),
-  );
-}
-
 /** Returns a table of all fleets for each phase, and the conditions of the runs. */
 export function formatComparison(runs: readonly LimitsRun[]): string {
   const versions = new Set(runs.flatMap((run) => run.versions));
@@ -175,7 +120,8 @@ function describeUndecided(runs: readonly LimitsRun[]): string {
   );
 }
 
-function resultsOf(runs: readonly LimitsRun[], title: string): FleetResult[] {
+/** Returns the result of a fleet in each run. */
+export function resultsOf(runs: readonly LimitsRun[], title: string): FleetResult[] {
   return runs.map((run) => resultOf(run, title));
 }
 
@@ -183,7 +129,8 @@ function range(count: Count, decimals = 0): Figure['format'] {
   return (results) => formatRange(results.map(count), decimals);
 }
 
-function formatRange(values: readonly number[], decimals: number): string {
+/** Formats the least and the greatest value, or one value if they are equal. */
+export function formatRange(values: readonly number[], decimals: number): string {
   const least = Math.min(...values).toFixed(decimals);
   const most = Math.max(...values).toFixed(decimals);
   return least === most ? least : `${least} to ${most}`;

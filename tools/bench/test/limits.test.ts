@@ -6,6 +6,7 @@ import type { LimitsRun, Outcome } from '../limits/counts.ts';
 import { countOutcomes, findDisagreements, resultOf } from '../limits/counts.ts';
 import { GUIDE_SETTINGS } from '../limits/failover-cluster.ts';
 import { FLEETS } from '../limits/fleets.ts';
+import { describePicture, drawPicture } from '../limits/picture.ts';
 import { filesWithLimits, readPublishedLimits } from '../limits/published-limits.ts';
 import type { ClientKind } from '../limits/schedule.ts';
 import { FLEET_OFFSET_MS, MINUTE_MS, OUTAGE, PHASES } from '../limits/schedule.ts';
@@ -132,7 +133,26 @@ it('in the published failovers, Sluice limits the floods and serves all other cl
   }
 });
 
-it('the pages show the published runs, which agree', () => {
+it('the picture and its text alternative show a range if the runs differ', () => {
+  const runs = [100, 200].map((count) => runWith(count, outcome('newFlood', 0), 'failover'));
+
+  assert.match(drawPicture(runs), />100 to 200</);
+  assert.match(describePicture(runs), /out of 800: Sluice 100 to 200, .* The ideal is 100\./);
+});
+
+it('the published runs support the notes in the picture, and the sentence below it', () => {
+  const { sluice, envoyLocal, traefik, nginxDivided } = FLEETS;
+  for (const run of readPublishedLimits()) {
+    for (const { title } of [sluice, envoyLocal, traefik, nginxDivided]) {
+      assert.ok(Math.abs(resultOf(run, title).healthy.floodLastMinute - 100) <= 2, title);
+    }
+    assert.ok(resultOf(run, traefik.title).failover.newFloodAllowed < 100);
+    assert.ok(resultOf(run, sluice.title).crash.burstFailed > 0);
+    assert.equal(resultOf(run, envoyLocal.title).crash.burstFailed, 0);
+  }
+});
+
+it('the pages and the picture show the published runs, which agree', () => {
   const runs = readPublishedLimits();
 
   assert.deepEqual(findDisagreements(...runs), []);
