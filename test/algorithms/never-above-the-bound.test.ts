@@ -1,3 +1,4 @@
+/** No algorithm allows more than its documented bound, and each can reach that bound. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';

@@ -1,3 +1,4 @@
+/** The limiter together with the real local strategy. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';

@@ -1,3 +1,4 @@
+/** The limiter together with the Redis strategy and a real Redis. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';

@@ -1,8 +1,10 @@
 /** A bug that a client can cause is not a way around a limit. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { describe, it, test } from 'node:test';
+import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
 import type { LimitedRequest } from '../../src/request/limited-request.ts';
 import { API_KEY, bench, concurrency, facts, limit } from '../support/instances/limiter.ts';
+import { sync } from './decisions.ts';
 
 const BROKEN = limit({ name: 'broken', key: [[API_KEY]] });
 const ADDRESS = limit({ name: 'address', rates: [{ count: 1, windowMs: 60_000 }] });
@@ -48,4 +50,24 @@ test('only the limit itself is skipped in shadow mode and with onFailure: allow'
     assert.equal((await set.decide(causingError())).response, undefined);
     assert.deepEqual((await set.decide(causingError())).denied, ['address']);
   }
+});
+
+describe('an unexpected exception', () => {
+  const broken = { ...facts(), header: () => assert.fail('broken facts') };
+
+  it('ends the request with a 500 and is logged', () => {
+    const { set, logged } = bench([limit({ key: [[API_KEY]] })]);
+    assert.equal(sync(set.decide(broken)).response?.status, 500);
+    assert.equal(logged.length, 1);
+    assert.match(logged[0] ?? '', /broken facts/);
+  });
+
+  it('does not keep the permit of the request after its end', () => {
+    for (const onFailure of ['allow', 'deny'] as const) {
+      const telemetry = { ...silentTelemetry, decision: () => assert.fail('broken telemetry') };
+      const { set, local } = bench([concurrency({ onFailure })], { telemetry });
+      sync(set.decide(facts())).charges?.settle();
+      assert.deepEqual([local.groups.length, local.permits.size], [1, 0]);
+    }
+  });
 });

@@ -1,3 +1,4 @@
+/** Large transfers share the bytes of an iteration equally, and small ones do not wait. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';

@@ -1,3 +1,4 @@
+/** A reload compiles limits in short steps, and changes their top keys only if it succeeds. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';

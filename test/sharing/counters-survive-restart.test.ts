@@ -1,3 +1,4 @@
+/** An instance saves its counters in a data file, and loads them when it starts again. */
 import assert from 'node:assert/strict';
 import {
   linkSync,

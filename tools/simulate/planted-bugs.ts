@@ -154,7 +154,7 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     file: 'src/sharing/redis/redis-sharing.ts',
     original: 'strategy.forget(reset)',
     replacement: 'void reset',
-    test: 'test/sharing/redis/histories.test.ts',
+    test: 'test/sharing/redis/key-reset.test.ts',
   },
   {
     name: 'reset-undone',

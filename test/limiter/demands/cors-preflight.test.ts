@@ -1,3 +1,4 @@
+/** How limits count a CORS preflight, which browsers send without credentials. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';

@@ -1,6 +1,6 @@
 /**
- * A monthly quota, as a client sees it. plans.test.ts covers time zones and other first days, and
- * test/algorithms/calendar-window.test.ts covers the counter.
+ * A monthly quota, as a client sees it. billing-periods.test.ts covers time zones and other first
+ * days, and test/algorithms/calendar-window.test.ts covers the counter.
  */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';

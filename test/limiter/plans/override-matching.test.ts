@@ -1,3 +1,4 @@
+/** Which override matches a key: by exact value, glob, hash or address block. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { KeySource } from '../../../src/config/config.ts';

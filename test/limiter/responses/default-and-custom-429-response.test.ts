@@ -1,3 +1,4 @@
+/** The response to a denied request: the default, the page for browsers, and a configured one. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { ResponseConfig } from '../../../src/config/config.ts';

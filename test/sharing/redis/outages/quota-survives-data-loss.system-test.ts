@@ -167,7 +167,7 @@ describe('three instances on a Redis that restarts without its data', { concurre
 
     // A client may exceed its limit by one request and the shares of all instances but one (see
     // "Excess of an outage" in docs/concepts/guarantees.md). A tighter bound holds only if no
-    // instance stalls, so test/sharing/redis/histories.test.ts checks it in virtual time.
+    // instance stalls, so fallback-and-recovery.test.ts checks it in virtual time.
     const remainingQuota = LIMIT / 2;
     const share = Math.ceil(remainingQuota / 3);
     const excess = 1 + 2 * share;

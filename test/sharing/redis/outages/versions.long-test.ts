@@ -8,7 +8,11 @@ import { spawnOwned } from '../../../support/machine/child.ts';
 import { requireServer } from '../../../support/servers/servers.ts';
 
 const SERVERS = ['redis-6.2', 'valkey'] as const;
-const FILES = ['single-server-errors.system-test.ts', 'cluster-and-sentinel-errors.system-test.ts', 'frozen-server.system-test.ts'];
+const FILES = [
+  'single-server-errors.system-test.ts',
+  'cluster-and-sentinel-errors.system-test.ts',
+  'frozen-server.system-test.ts',
+];
 
 // The tests mostly wait, so both servers are tested at the same time.
 describe('the tests of failures', { concurrency: SERVERS.length }, () => {

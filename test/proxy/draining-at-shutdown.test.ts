@@ -1,16 +1,10 @@
-/** Tests how a gateway shuts down, and how it takes over a new configuration. */
+/** A gateway that shuts down finishes its requests, and closes its connections. */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { describe, test } from 'node:test';
-import { systemClock } from '../../src/base/clock.ts';
-import { silentLogger } from '../../src/base/logger.ts';
-import { seededRandom } from '../../src/base/random.ts';
-import { silentTelemetry } from '../../src/base/vocabulary/telemetry.ts';
-import { Gateway } from '../../src/proxy/gateway.ts';
-import { parseResponse, RawClient, rawRequest, values } from '../support/clients/raw-http.ts';
-import { route, SERVER, snapshotOf, startProxyOnly } from '../support/instances/proxy.ts';
+import { parseResponse, RawClient, values } from '../support/clients/raw-http.ts';
+import { startProxyOnly } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
-import { errorLogOf } from '../support/stand-ins/error-log.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
@@ -96,58 +90,5 @@ describe('lifecycle', { concurrency: true }, () => {
   test('draining an idle server ends immediately', async (t) => {
     const { gateway } = await startProxyOnly(t, {});
     assert.equal(await gateway.drain(60_000), true);
-  });
-
-  test('a snapshot applies from the next request; unchanged servers stay connected', async (t) => {
-    const connections = { a: 0, b: 0 };
-    await using a = await startUpstream((_req, res) => res.end('a'));
-    await using b = await startUpstream((_req, res) => res.end('b'));
-    a.server.on('connection', () => connections.a++);
-    b.server.on('connection', () => connections.b++);
-    const { port, gateway } = await startProxyOnly(t, { servers: [a.url] });
-    assert.equal((await rawRequest(t, port, GET)).body, 'a');
-    gateway.apply(snapshotOf({ servers: [a.url], routes: [route({ name: 'renamed' })] }));
-    assert.equal((await rawRequest(t, port, GET)).body, 'a');
-    assert.equal(connections.a, 1, 'the connection was kept');
-    gateway.apply(snapshotOf({ servers: [b.url] }));
-    assert.equal((await rawRequest(t, port, GET)).body, 'b');
-    await eventually('the connection to the removed server to close', () => a.sockets.size === 0);
-  });
-
-  test('an exchange in progress on a removed server finishes', async (t) => {
-    const waiting: ServerResponse[] = [];
-    await using a = await startUpstream((_req, res) => void waiting.push(res));
-    await using b = await startUpstream((_req, res) => res.end('b'));
-    const { port, gateway } = await startProxyOnly(t, { servers: [a.url] });
-    const raw = await RawClient.open(t, port);
-    raw.send(GET);
-    await eventually('the request', () => waiting.length === 1);
-    gateway.apply(snapshotOf({ servers: [b.url] }));
-    waiting[0]?.end('from a');
-    await raw.until((text) => text.endsWith('from a'));
-    await eventually('the connection to close', () => a.sockets.size === 0);
-  });
-});
-
-test('a port in use is reported in one line', async (t) => {
-  const { port } = await startProxyOnly(t, {});
-  const second = new Gateway({
-    clock: systemClock,
-    random: seededRandom(1),
-    telemetry: silentTelemetry,
-    logger: silentLogger,
-    errors: errorLogOf(silentLogger),
-    server: SERVER,
-    snapshot: snapshotOf({}),
-    connectionBytes: 1_000_000,
-  });
-  await assert.rejects(second.listen({ host: '127.0.0.1', port }), (error: Error) => {
-    assert.equal((error as Error & { code: string }).code, 'SLUICE_LISTEN');
-    assert.match(
-      error.message,
-      new RegExp(`^cannot listen on 127\\.0\\.0\\.1:${port}: address in use`),
-    );
-    assert.ok(!error.message.includes('\n'));
-    return true;
   });
 });
