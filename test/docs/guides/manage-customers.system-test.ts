@@ -58,11 +58,13 @@ function comparable(output: string): string {
     .trim();
 }
 
-/** Asserts that a command prints what the page shows, where `…` stands for omitted lines. */
+/** Asserts that a command prints what the page shows, where one `…` may stand for omitted lines. */
 async function assertPrints(shell: Shell, command: string, shown: string): Promise<void> {
   const output = comparable(await shell.run(command));
-  const pattern = comparable(shown).split('…').map(RegExp.escape).join('.*');
-  assert.match(output, new RegExp(`^${pattern}$`, 's'), `${command}\n${output}`);
+  const [start = '', end] = comparable(shown).split('…');
+  const isShown =
+    end === undefined ? output === start : output.startsWith(start) && output.endsWith(end);
+  assert.ok(isShown, `${command}\n${shown}\nThe output was:\n${output}`);
 }
 
 it('the commands of the page print what it shows', async () => {
