@@ -27,6 +27,9 @@ const TEN_A_DAY: Policy = {
   windowMs: 86_400_000,
 };
 
+/** For a peer that a test expects to give up. A busy machine can exceed it in any other step. */
+const SHORT_TIMEOUT_MS = 50;
+
 type Leadership = PeerStoreOptions['leadership'];
 
 /**
@@ -118,7 +121,7 @@ async function startPeer(
     leadership,
     ledger,
     clock: systemClock,
-    timeoutMs: options.timeoutMs ?? 50,
+    timeoutMs: options.timeoutMs ?? PATIENCE_MS,
   });
   const { address } = instance.self;
   return { instance, address, membership, leadership, link, store };
@@ -210,7 +213,7 @@ describe('calls of the strategy to the instance that decides', () => {
 
   it('wait for the claim of the asked instance, but not for long', async () => {
     const a = await startPeer();
-    const b = await startPeer();
+    const b = await startPeer({ timeoutMs: SHORT_TIMEOUT_MS });
     meet(a, b);
     a.leadership.leaders.set(partition, b.address);
     b.leadership.claims = async () => void b.leadership.held.add(partition);
@@ -271,7 +274,7 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('fail as not executed if they are canceled', async (t) => {
-    const a = await startPeer();
+    const a = await startPeer({ timeoutMs: SHORT_TIMEOUT_MS });
     const b = await startPeer();
     meet(a, b);
     a.leadership.leaders.set(partition, b.address);
@@ -281,8 +284,7 @@ describe('calls of the strategy to the instance that decides', () => {
   });
 
   it('fail as possibly executed if the leader stops', async () => {
-    // A call stays open if the stop is only noticed after its timeout.
-    const a = await startPeer({ timeoutMs: PATIENCE_MS });
+    const a = await startPeer();
     const b = await startPeer();
     meet(a, b);
     a.leadership.leaders.set(partition, b.address);
