@@ -20,13 +20,7 @@ export const GROUPS = '.cache/test-groups';
 export const TEST_FOLDERS = '{test,tools/*/test}';
 
 /** These folders would keep one core busy long after the others, so each subfolder is a group. */
-const LARGE_FOLDERS = [
-  'test/extensions',
-  'test/extensions/peers',
-  'test/limiter',
-  'test/proxy',
-  'test/sharing',
-];
+const LARGE_FOLDERS = ['test/extensions', 'test/extensions/peers', 'test/sharing'];
 
 /** Writes a file for each group of the `*.test.ts` files below the folder `project`. */
 export function writeGroups(project: string): void {
