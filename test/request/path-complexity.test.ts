@@ -28,6 +28,8 @@ const ACCEPTED = {
   'coordinates with commas': pathOf(8_192, '13.38886,52.51703,'),
   'coordinates with semicolons': pathOf(8_192, '13.38886,52.51703;', '.json'),
   'coordinates with escaped bars': pathOf(8_192, '13.38886,52.51703%7C'),
+  '400 coordinates for OSRM': `/route/v1/driving/${Array(400).fill('13.388860,52.517037').join(';')}`,
+  'a percent-encoded polyline': pathOf(8_192, encodeURIComponent('ofp_Ik?\\vpA|@')),
   'four dots, semicolons and escapes': pathOf(15_000, 'a', '.a.b%20;c'),
   'an escaped dot segment': pathOf(512, 'a', '%2F..%2Fa.png'),
   'a long query': `/a%2F..%2Fb?q=${'%2F..'.repeat(3_000)}`,
