@@ -11,6 +11,7 @@ const TOOLS_WITH_SCRIPT = Object.values(manifest.scripts).flatMap(
   (script) => /\bnode (tools\/\S+\.ts)/.exec(script)?.[1] ?? [],
 );
 const TOOLS_WITHOUT_SCRIPT = [
+  'tools/bench/distance.ts',
   'tools/bench/failures.ts',
   'tools/bench/fleet/main.ts',
   'tools/bench/leases.ts',

@@ -11,6 +11,9 @@ program
   .command('shipped', "the bundle, with the chart's memory limit", {
     executableFile: 'shipped.ts',
   })
+  .command('distance', 'the latency that a distant Redis adds', {
+    executableFile: 'distance.ts',
+  })
   .command('limits', 'the limits of Sluice and other proxies, also while Redis fails', {
     executableFile: 'limits/main.ts',
   })

@@ -7,12 +7,18 @@ export interface DelayProxy extends AsyncDisposable {
   readonly port: number;
 }
 
-/** Relays to `port` of 127.0.0.1. Bytes arrive `delayMs` later, in both directions. */
+/**
+ * Relays to `port` of 127.0.0.1. Bytes arrive `delayMs` later, in both directions. A timer takes at
+ * least a millisecond, so a delay of 0 uses no timer.
+ */
 export async function startDelayProxy(port: number, delayMs: number): Promise<DelayProxy> {
   const sockets = new Set<Socket>();
   const relay = (from: Socket, to: Socket): void => {
     sockets.add(from);
-    from.on('data', (bytes: Buffer) => setTimeout(() => to.write(bytes), delayMs));
+    from.on('data', (bytes: Buffer) => {
+      if (delayMs === 0) to.write(bytes);
+      else setTimeout(() => to.write(bytes), delayMs);
+    });
     from.on('close', () => {
       sockets.delete(from);
       to.destroy();

@@ -15,6 +15,14 @@ import { outputTo } from './sluice.ts';
 /** V8 writes a line to the log for each full collection. Workers inherit these options. */
 const TRACE_FULL_COLLECTIONS = ['--trace-gc', '--trace-gc-ignore-scavenger'];
 
+/** The section `limits` of a configuration. The only route has all of these limits. */
+export type Limits = Readonly<Record<string, { readonly key: string; readonly rate: string }>>;
+
+export const README_LIMITS = {
+  'per-key': { key: 'header:x-api-key|ip', rate: `${README_RATES.perKey}/1m` },
+  'per-address': { key: 'ip', rate: `${README_RATES.perAddress}/1m` },
+} satisfies Limits;
+
 /** The bundle of a checkout, and the environment variables of its Dockerfile. */
 export interface Image {
   readonly main: string;
@@ -45,9 +53,10 @@ export function buildImage(checkout: string, dir: string): Image {
 
 /** Resolves when the instance is ready. Its standard output goes to `access.log` in `dir`. */
 export async function startShippedSluice(
-  setting: Setting,
+  setting: Pick<Setting, 'dir' | 'upstream' | 'clusterPorts'>,
   image: Image,
   pod: Pod,
+  limits: Limits = README_LIMITS,
 ): Promise<Running> {
   await using cleanup = new AsyncDisposableStack();
 
@@ -66,7 +75,7 @@ export async function startShippedSluice(
       env: { ...image.env, SLUICE_WARM_UP: 'on' },
       program: [...outputTo(pipe), process.execPath, ...TRACE_FULL_COLLECTIONS, image.main],
       cwd: setting.dir,
-      config: configOf(setting, pod),
+      config: configOf(setting, pod, limits),
       ...(memory && { memory }),
     }),
   );
@@ -77,7 +86,11 @@ export async function startShippedSluice(
   return { origin: url, port, pids: [pid], adminUrl, stop: () => started.disposeAsync() };
 }
 
-function configOf({ clusterPorts, upstream }: Setting, { workers }: Pod): object {
+function configOf(
+  { clusterPorts, upstream }: Pick<Setting, 'upstream' | 'clusterPorts'>,
+  { workers }: Pod,
+  limits: Limits,
+): object {
   assert(clusterPorts !== undefined, 'the configuration of the README needs a Cluster');
   return {
     workers,
@@ -85,10 +98,7 @@ function configOf({ clusterPorts, upstream }: Setting, { workers }: Pod): object
     redis: { cluster: clusterPorts.map((port) => `redis://127.0.0.1:${port}`), keyPrefix: 'shop' },
     customers: 'header:x-api-key',
     upstreams: { shop: { servers: [upstream.origin] } },
-    routes: [{ name: 'api', upstream: 'shop', limits: ['per-key', 'per-address'] }],
-    limits: {
-      'per-key': { key: 'header:x-api-key|ip', rate: `${README_RATES.perKey}/1m` },
-      'per-address': { key: 'ip', rate: `${README_RATES.perAddress}/1m` },
-    },
+    routes: [{ name: 'api', upstream: 'shop', limits: Object.keys(limits) }],
+    limits,
   };
 }

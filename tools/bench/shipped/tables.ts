@@ -163,7 +163,7 @@ function describePod({ workers, memoryMib, lacksControlGroup }: ShippedResults):
 }
 
 /** Returns a string such as `5.5 (5.1 to 7.0)`, or an empty string without values. */
-function showRange(values: readonly number[], digits: number): string {
+export function showRange(values: readonly number[], digits: number): string {
   const show = (value: number): string =>
     value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits });
   if (values.length <= 1) return values.map(show).join('');
