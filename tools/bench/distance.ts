@@ -1,9 +1,10 @@
 /**
- * Measures how much longer a client waits if Redis is far away. Sluice and the load are the same as
- * in `shipped.ts`, but each node of the Cluster is behind a relay that delays its traffic.
+ * Measures how much longer a client waits if Redis is far away. The bundle and the load are those
+ * of `shipped.ts`, without its memory limit. Each node of the Cluster is behind a relay that delays
+ * its traffic.
  *
  * The timers of the relay are imprecise, so each run measures its real round trip with `PING`.
- * Prints the table of docs/concepts/latency.md to stdout, and progress to stderr.
+ * Prints the figures for docs/concepts/latency.md to stdout, and progress to stderr.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempDisposableSync } from 'node:fs';
@@ -93,11 +94,10 @@ async function measureRoundTrip(port: number, { warmUpSeconds, seconds }: Plan):
   return median(timesMs);
 }
 
-/** Denied requests and decisions without Redis would make Sluice look faster than it is. */
-function latencyOf({ latency, totals, stolenPercent }: Figures): Latency {
-  process.stderr.write(`${JSON.stringify({ latency, totals, stolenPercent })}\n`);
+/** Prints the figures of a run. Denied requests would make it look faster, so they are an error. */
+function latencyOf(title: string, { latency, totals, stolenPercent }: Figures): Latency {
+  process.stderr.write(`${title}: ${JSON.stringify({ latency, totals, stolenPercent })}\n`);
   assert.equal(totals.errors, 0, 'requests have failed or were denied');
-  assert.equal(totals.fallbackDecisions ?? 0, 0, 'Sluice has decided without Redis');
   assert(latency !== undefined);
   return latency;
 }
@@ -116,12 +116,15 @@ async function measureSluice({ image, upstream, plan }: Setup, delayMs: number, 
     measureRun(sluice, dir, plan),
     measureRoundTrip(firstPort, plan),
   ]);
-  return { ...latencyOf(figures), roundTripMs };
+  assert.equal(figures.totals.fallbackDecisions, 0, 'Sluice has decided without Redis');
+  const title = `${Object.keys(limits).join(' and ')}, round trip of ${roundTripMs.toFixed(1)} ms`;
+  return { ...latencyOf(title, figures), roundTripMs };
 }
 
 /** Measures the upstream alone, and then Sluice with each delay and each pair of limits. */
 async function* measureRound(setup: Setup, dir: string): AsyncGenerator<Run> {
-  const direct = latencyOf(await measureRun({ ...setup.upstream, pids: [] }, dir, setup.plan));
+  const upstreamAlone = { ...setup.upstream, pids: [] };
+  const direct = latencyOf('no proxy', await measureRun(upstreamAlone, dir, setup.plan));
   for (const delayMs of DELAYS_MS) {
     for (const { limits } of COLUMNS) {
       const { p50Ms, p99Ms, roundTripMs } = await measureSluice(setup, delayMs, limits);
