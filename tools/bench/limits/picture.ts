@@ -38,7 +38,10 @@ const CHARTS: readonly Chart[] = [
     metric: 'Requests allowed in its busiest 60 seconds',
     ideal: LIMIT,
     count: ({ healthy }) => healthy.floodBusiestMinute,
-    notes: ['Over time, all four allow about 100 per minute.'],
+    notes: [
+      'Fixed windows and buckets allow this by design.',
+      'Over time, all four allow about 100 per minute.',
+    ],
   },
   {
     heading: 'A flood during a Redis failover',
@@ -47,7 +50,7 @@ const CHARTS: readonly Chart[] = [
     count: ({ failover }) => failover.newFloodAllowed,
     notes: [
       'Envoy falls back to a bucket in each instance.',
-      'Traefik fails closed, so it allows fewer than 100.',
+      'Traefik fails closed until the failover ends.',
     ],
   },
   {

@@ -146,9 +146,13 @@ it('the published runs support the notes in the picture, and the sentence below 
     for (const { title } of [sluice, envoyLocal, traefik, nginxDivided]) {
       assert.ok(Math.abs(resultOf(run, title).healthy.floodLastMinute - 100) <= 2, title);
     }
-    assert.ok(resultOf(run, traefik.title).failover.newFloodAllowed < 100);
+    assert.ok(resultOf(run, traefik.title).failover.nearLimitFailed > 0);
     assert.ok(resultOf(run, sluice.title).crash.burstFailed > 0);
     assert.equal(resultOf(run, envoyLocal.title).crash.burstFailed, 0);
+    assert.ok(
+      resultOf(run, envoyLocal.title).crash.newFloodAllowed >
+        resultOf(run, sluice.title).crash.newFloodAllowed,
+    );
   }
 });
 
