@@ -26,7 +26,7 @@ export function startShell() {
   const lines = createInterface({ input: stdout })[Symbol.asyncIterator]();
 
   return {
-    /** Resolves with the standard output of the commands. */
+    /** Resolves with the standard output of the commands, whatever their exit codes are. */
     async run(commands: string): Promise<string> {
       stdin.write(`${commands}\nprintf '\\n${END_OF_OUTPUT}\\n'\n`);
       const output: string[] = [];
@@ -38,7 +38,7 @@ export function startShell() {
     },
     [Symbol.dispose](): void {
       process.kill(-pid, 'SIGKILL');
-      rmSync(home, { recursive: true, force: true });
+      rmSync(home, { recursive: true, force: true, maxRetries: 5 });
     },
   };
 }
