@@ -7,7 +7,11 @@ const countListeners = () =>
   Object.fromEntries(process.eventNames().map((name) => [name, process.listenerCount(name)]));
 
 it('an instance in the test process adds no listener to the process', async () => {
+  const config = { routes: [{ respond: {} }] };
+  // The first temporary folder of a process adds the one listener that removes all folders.
+  await using _first = await startInProcess(config);
+
   const before = countListeners();
-  await using _app = await startInProcess({ routes: [{ respond: {} }] });
+  await using _second = await startInProcess(config);
   assert.deepEqual(countListeners(), before);
 });
