@@ -50,7 +50,7 @@ const CHARTS: readonly Chart[] = [
     count: ({ failover }) => failover.newFloodAllowed,
     notes: [
       'Envoy falls back to a bucket in each instance.',
-      'Traefik fails closed until the failover ends.',
+      'Traefik fails closed while the primary is down.',
     ],
   },
   {
