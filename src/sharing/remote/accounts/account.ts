@@ -11,7 +11,9 @@ import type { Fallback } from './fallback.ts';
 import type { Lease } from './lease.ts';
 
 /** The heap size of an account without its key, as measured. */
-export const ACCOUNT_BYTES = 400;
+const ACCOUNT_BYTES = 400;
+/** The heap size of a fallback and its unsent delivery without their logs, as measured. */
+const FALLBACK_BYTES = 300;
 
 /** When an operator has reset a counter. Charges from before the reset have no effect. */
 export interface Reset {
@@ -76,8 +78,22 @@ export class Account implements CounterEntry {
     if (state !== undefined) this.state = algorithmOf(policy).refund(policy, state, units, at);
   }
 
+  /** Estimates the current heap size of the account without its key. */
+  estimateBytes(): number {
+    const { policy, state, fallback } = this;
+    const bytes = ACCOUNT_BYTES + extraBytesOf(policy, state);
+    if (fallback === undefined) return bytes;
+
+    const logs = extraBytesOf(policy, fallback.state) + extraBytesOf(policy, fallback.unsent.log);
+    return bytes + FALLBACK_BYTES + logs;
+  }
+
   /** Keeps the account in memory at least until this monotonic time. */
   keepUntil(time: number): void {
     if (time > this.expiresAt) this.expiresAt = time;
   }
+}
+
+function extraBytesOf(policy: WindowedPolicy, state: WindowedState | undefined): number {
+  return state === undefined ? 0 : (algorithmOf(policy).extraBytes?.(state) ?? 0);
 }

@@ -13,6 +13,7 @@ import { silentTelemetry } from '../../../../src/base/vocabulary/telemetry.ts';
 import { slidingPolicy } from '../../../../src/limiter/bans/ban.ts';
 import type { ScriptRunner } from '../../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../../src/redis/redis-keys.ts';
+import { CounterMemory } from '../../../../src/sharing/counter-map.ts';
 import { RedisStore } from '../../../../src/sharing/redis/redis-store.ts';
 import { Account } from '../../../../src/sharing/remote/accounts/account.ts';
 import { RemoteStrategy } from '../../../../src/sharing/remote/remote-strategy.ts';
@@ -38,6 +39,8 @@ class Fixture {
   refused: RegExp | undefined;
   /** The maximum number of accounts of each instance. */
   maxKeys = 1_000_000;
+  /** The memory for the counters of each instance, in bytes. */
+  memoryBytes = Number.POSITIVE_INFINITY;
   uncertainCharges = 0;
   /** Names of the called scripts, without probes. */
   readonly calls: string[] = [];
@@ -78,6 +81,7 @@ class Fixture {
       liveInstances: () => live,
       timeoutMs: 50,
       maxKeys: this.maxKeys,
+      memory: new CounterMemory(this.memoryBytes),
       telemetry: {
         ...silentTelemetry,
         uncertainCharges: (_reason, count) => {
@@ -986,6 +990,67 @@ describe('a reservation that was allowed without Redis', () => {
     settle(await reserve(500), 500, 0);
     fixture.isDown = true;
     assert.equal((await reserve(1)).remaining, 499);
+  });
+});
+
+describe('the memory for counters', () => {
+  const QUOTA: Policy = { algorithm: 'fixed-window', limit: 3, windowMs: HOUR };
+  /** This is enough for 100 accounts, but not for a fallback in each. */
+  const MEMORY_BYTES = 50_000;
+
+  async function start(): Promise<{ fixture: Fixture; strategy: RemoteStrategy }> {
+    const fixture = new Fixture();
+    fixture.memoryBytes = MEMORY_BYTES;
+    return { fixture, strategy: await fixture.start() };
+  }
+
+  const checksOf = (keys: number): Check[] => Array.from({ length: keys }, () => check(QUOTA));
+
+  it('reports each counter that it evicts with unsent units, and no other', async () => {
+    const { fixture, strategy } = await start();
+    const checks = checksOf(100);
+    fixture.isDown = true;
+    for (const each of checks) await fixture.reserve(strategy, each);
+    fixture.isDown = false;
+    await fixture.pass(10_000);
+
+    let lost = 0;
+    for (const each of checks) {
+      const { decisions } = await fixture.reserve(strategy, { ...each, cost: 0 });
+      if (decisions[0]?.remaining === QUOTA.limit) lost++;
+    }
+    assert.ok(lost > 0 && lost < checks.length, `${lost} counters lack their unit`);
+    assert.equal(fixture.uncertainCharges, lost);
+
+    for (const each of checksOf(200)) await fixture.reserve(strategy, each);
+    assert.equal(fixture.uncertainCharges, lost);
+  });
+
+  it('reports no evicted fallback whose units were refunded', async () => {
+    const { fixture, strategy } = await start();
+    fixture.isDown = true;
+    for (const each of checksOf(100)) {
+      const [decision] = (await fixture.reserve(strategy, each)).decisions;
+      assert.ok(decision?.allowed);
+      strategy.settle(each, decision, 0);
+    }
+    assert.equal(fixture.uncertainCharges, 0);
+  });
+
+  it('is free again when the fallbacks have ended', async () => {
+    const { fixture, strategy } = await start();
+    const checks = checksOf(60);
+    fixture.isDown = true;
+    for (const each of checks) await fixture.reserve(strategy, { ...each, cost: QUOTA.limit });
+    fixture.isDown = false;
+    await fixture.pass(10_000);
+    for (const each of checksOf(50)) await fixture.reserve(strategy, each);
+
+    // Only an account that is still in memory knows that its quota is spent.
+    fixture.isDown = true;
+    const [first] = checks;
+    assert.ok(first);
+    assert.equal((await fixture.reserve(strategy, first)).allowed, false);
   });
 });
 
