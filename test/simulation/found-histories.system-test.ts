@@ -5,11 +5,15 @@ import { checkFleet } from '../support/simulator/check-fleet.ts';
 import { checkHistory } from '../support/simulator/check-history.ts';
 import { isAllowed } from '../support/simulator/check-quota.ts';
 import { checkData } from '../support/simulator/data-scenario.ts';
-import { drawPartition } from '../support/simulator/draw-fleet.ts';
+import { drawPartition, HEALING_MS } from '../support/simulator/draw-fleet.ts';
 import type { History, HistoryEvent } from '../support/simulator/history.ts';
 import { configOfHistory } from '../support/simulator/history.ts';
 import { playHistory } from '../support/simulator/play-history.ts';
-import { checkSteadyClient, withOnlySteadyClient } from '../support/simulator/steady-client.ts';
+import {
+  checkSteadyClient,
+  withOnlySteadyClient,
+  withSteadyClient,
+} from '../support/simulator/steady-client.ts';
 import { checkWaiting } from '../support/simulator/waiting-scenario.ts';
 
 const delays = { minMs: 0.1, maxMs: 0.5, slowShare: 0, slowMs: 0 };
@@ -184,6 +188,51 @@ describe('a leader whose link to its backup breaks, and which chooses another ba
     assert.equal(failures.length, 2, 'the seed still draws a link that breaks in both directions');
 
     assert.deepEqual(checkFleet(history, await playHistory(history)), []);
+  });
+});
+
+/** Returns the history of the scenario `partitions`, and asserts the failure that it draws. */
+function partitionOfSeed(seed: number, failure: HistoryEvent): History {
+  const history = drawPartition(seed);
+  assert.ok(history);
+  const failures = history.events.filter((event) => event.do !== 'request');
+  assert.deepEqual(failures, [failure], 'the seed still draws the same failure');
+  return withSteadyClient(history);
+}
+
+describe('a report of a former leader that arrives when a network partition heals', () => {
+  const split: HistoryEvent = { at: 6_924, do: 'isolate', all: [3, 0, 1], ms: 7_000 };
+
+  it('does not hide the counts of its successor, which has stepped down', async () => {
+    const history = partitionOfSeed(731_000_649, split);
+    assert.deepEqual(checkFleet(history, await playHistory(history)), []);
+  });
+
+  it('does not hide these counts if an instance crashes at that moment', async () => {
+    const drawn = partitionOfSeed(731_000_649, split);
+    const crash: HistoryEvent = { at: 13_944, do: 'crash', on: 2, ms: 500 };
+    const history = { ...drawn, events: [...drawn.events, crash].sort((a, b) => a.at - b.at) };
+    assert.deepEqual(checkFleet(history, await playHistory(history)), []);
+  });
+});
+
+describe('leaders whose connections still back off after a network partition', () => {
+  it('may deny a steady client until they have healed, but no longer', async () => {
+    const [at, ms] = [5_631, 20_000];
+    const history = partitionOfSeed(731_000_694, {
+      at,
+      do: 'one-way partition',
+      from: [2, 0],
+      to: [1],
+      ms,
+      rejects: true,
+    });
+    const played = await playHistory(history);
+    assert.deepEqual(checkFleet(history, played), []);
+    assert.deepEqual(checkSteadyClient(history, played), []);
+
+    const requests = played.requests.map((each) => ({ ...each, sentAt: each.sentAt + HEALING_MS }));
+    assert.match(checkSteadyClient(history, { ...played, requests }).join(), /is denied/);
   });
 });
 

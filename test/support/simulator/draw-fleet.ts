@@ -23,7 +23,7 @@ interface Setting {
   readonly quota: number;
 }
 
-/** In this time after a disturbance, each partition has one leader with all counts again. */
+/** The published time after a disturbance until each partition has one leader with all counts. */
 export const HEALING_MS = 15_000;
 /** The quota of each client in {@link fleetHistory}. */
 export const FLEET_QUOTA = 12;

@@ -5,6 +5,7 @@
  */
 import type { LimitConfig } from '../../../src/config/config.ts';
 import { endOfWindow, mayLoseCharges } from './check-history.ts';
+import { HEALING_MS } from './draw-fleet.ts';
 import type { Disturbance, History, HistoryEvent, RequestEvent } from './history.ts';
 import { configOfHistory, TIMEOUT_MS } from './history.ts';
 import type { PlayedHistory, PlayedRequest } from './play-history.ts';
@@ -88,7 +89,8 @@ export function checkSteadyClient(history: History, played: PlayedHistory): read
   for (const limit of played.configs[0]?.config.limits.values() ?? []) {
     if (limit.algorithm === 'concurrency') continue;
 
-    const from = calmAt + overcountedMsOf(limit, history);
+    const healedAt = limit.sharing === 'leader' ? healedAtOf(history) : 0;
+    const from = Math.max(calmAt + overcountedMsOf(limit, history), healedAt);
     const allDenials = requests.filter(({ sentAt, decision }) => {
       if (decision === undefined || sentAt < from) return false;
       return decision.denied.includes(limit.name) || decision.shadowDenied.includes(limit.name);
@@ -158,4 +160,13 @@ function calmAtOf({ events }: History): number {
     return event.at + ('ms' in event ? event.ms : 0);
   });
   return Math.max(START_MS, ...ends) + RECOVERY_MS;
+}
+
+/** Returns the time at which leaders have healed after the last network partition, or else 0. */
+function healedAtOf({ events }: History): number {
+  const ends = events.map((event) => {
+    const isSplit = event.do === 'isolate' || event.do === 'one-way partition';
+    return isSplit ? event.at + event.ms + HEALING_MS : 0;
+  });
+  return Math.max(0, ...ends);
 }

@@ -1,10 +1,12 @@
 /** What idle leaders send, and how soon they notice failures, in virtual time. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { Reports } from '../../../../src/extensions/peers/leaders/reports.ts';
 import { PARTITIONS } from '../../../../src/extensions/peers/leaders/wire/messages.ts';
 import { envelopeBytes } from '../../../../src/extensions/peers/wire/envelope.ts';
 import type { Leader } from './leader-fleet.ts';
 import { LeaderFleet } from './leader-fleet.ts';
+import { LeaderBench } from './protocol-bench.ts';
 
 /** Starts two instances, and lets them be idle for ten seconds and `phaseMs`. */
 async function idlePair(phaseMs = 0): Promise<{ fleet: LeaderFleet; a: Leader; b: Leader }> {
@@ -93,5 +95,46 @@ describe('heartbeats', () => {
       assert.deepEqual(addresses, [a.leadership?.leaderOf(partition)]);
     }
     assert.ok(fleet.instances.every((instance) => ledBy(instance) !== 0));
+  });
+});
+
+describe('a report with a lower term than the known one', () => {
+  /** Lets one peer report term 2, and then another term 1. Returns the term that remains. */
+  async function termAfter(options: {
+    readonly mustAnswer: boolean;
+    /** How much later the counters of term 1 have begun. */
+    readonly laterMs: number;
+  }): Promise<number | undefined> {
+    const bench = new LeaderBench(3);
+    const [older, newer] = bench.instances.map(({ context }) => {
+      return new Reports({
+        ...context,
+        candidates: { ...context.candidates, mustAnswer: options.mustAnswer },
+        status: () => ({ isStarting: false, mayLead: true, unheard: [], reachesAll: true }),
+        onHeard() {},
+        onLearned() {},
+        onTakeover() {},
+      });
+    });
+    bench.at(1).partition.state = { ...bench.at(1).lead(), termNumber: 2 };
+    await newer?.exchange();
+    assert.equal(bench.at(2).partition.term?.number, 2);
+
+    bench.clock.advance(options.laterMs);
+    bench.at(0).lead();
+    await older?.exchange();
+    return bench.at(2).partition.term?.number;
+  }
+
+  it('is outdated with `leader`', async () => {
+    assert.equal(await termAfter({ mustAnswer: true, laterMs: 0 }), 2);
+  });
+
+  it('applies if the partition has begun again, as after a restart of all other peers', async () => {
+    assert.equal(await termAfter({ mustAnswer: true, laterMs: 1_000 }), 1);
+  });
+
+  it('applies with `random-leaders`, where it may have displaced its rival', async () => {
+    assert.equal(await termAfter({ mustAnswer: false, laterMs: 0 }), 1);
   });
 });
