@@ -1039,18 +1039,23 @@ describe('the memory for counters', () => {
 
   it('is free again when the fallbacks have ended', async () => {
     const { fixture, strategy } = await start();
-    const checks = checksOf(60);
+    const checks = checksOf(110).map((each) => ({ ...each, cost: QUOTA.limit }));
     fixture.isDown = true;
-    for (const each of checks) await fixture.reserve(strategy, { ...each, cost: QUOTA.limit });
+    for (const each of checks.slice(0, 60)) await fixture.reserve(strategy, each);
     fixture.isDown = false;
     await fixture.pass(10_000);
-    for (const each of checksOf(50)) await fixture.reserve(strategy, each);
+    for (const each of checks.slice(60)) await fixture.reserve(strategy, each);
 
     // Only an account that is still in memory knows that its quota is spent.
     fixture.isDown = true;
-    const [first] = checks;
-    assert.ok(first);
-    assert.equal((await fixture.reserve(strategy, first)).allowed, false);
+    const { decisions } = await fixture.reserve(
+      strategy,
+      ...checks.map((each) => ({ ...each, shadow: true })),
+    );
+    assert.deepEqual(
+      decisions.map((decision) => decision?.allowed),
+      checks.map(() => false),
+    );
   });
 });
 
