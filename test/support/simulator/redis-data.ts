@@ -25,6 +25,7 @@ const WRONG_TYPE: LuaValue = {
 };
 /** Writes can be undone for this long. */
 const UNDO_MS = 10_000;
+const WRITES_PER_CLEANUP = 20_000;
 /** Redis accepts more arguments for these commands, which the simulator must not ignore. */
 const MAX_ARGUMENTS: Readonly<Record<string, number>> = {
   SET: 4,
@@ -89,7 +90,7 @@ export class RedisData {
   #write(key: string, value: string | Scores, expiresAt: number): void {
     const at = this.now();
     this.#writes.push({ at, key, before: this.#entries.get(key) });
-    if (this.#writes.length > 20_000)
+    if (this.#writes.length % WRITES_PER_CLEANUP === 0)
       this.#writes = this.#writes.filter((write) => write.at > at - UNDO_MS);
     if (expiresAt <= at || (typeof value !== 'string' && value.size === 0))
       this.#entries.delete(key);
