@@ -7,7 +7,7 @@ import type { SettleQueue } from './settle-queue.ts';
 /** The settings and dependencies of {@link Permits}. */
 export interface PermitsOptions {
   readonly clock: Clock;
-  readonly queue: Pick<SettleQueue, 'renew' | 'release'>;
+  readonly queue: Pick<SettleQueue, 'register' | 'renew' | 'release'>;
   /** Unique among all instances that share limits, and different after each start. */
   readonly prefix: string;
   readonly liveInstances: () => number;
@@ -112,7 +112,7 @@ export class Permits {
     const permit = allowed ? this.#nextName() : undefined;
     if (permit !== undefined) {
       this.keep(check, permit);
-      this.#options.queue.renew(check, permit);
+      this.#options.queue.register(check, permit);
     }
 
     return {

@@ -13,7 +13,11 @@ import { check } from '../../support/conformance/strategy.ts';
 function holdPermit(permitTtlMs: number) {
   const clock = new VirtualClock();
   const renewedAt = [clock.monotonic()];
-  const queue = { renew: () => void renewedAt.push(clock.monotonic()), release: () => undefined };
+  const queue = {
+    register: () => undefined,
+    renew: () => void renewedAt.push(clock.monotonic()),
+    release: () => undefined,
+  };
   const permits = new Permits({ clock, queue, prefix: 'test.', liveInstances: () => 1 });
 
   const held = check({ algorithm: 'concurrency', limit: 1, permitTtlMs });
@@ -64,7 +68,7 @@ for (const permitTtlMs of [MIN_PERMIT_TTL_MS, 30_000]) {
 describe('the share of one of three instances in an outage', () => {
   function countAllowed(max: number): number {
     const clock = new VirtualClock();
-    const queue = { renew: () => undefined, release: () => undefined };
+    const queue = { register: () => undefined, renew: () => undefined, release: () => undefined };
     const permits = new Permits({ clock, queue, prefix: 'test.', liveInstances: () => 3 });
     const policy = { algorithm: 'concurrency', limit: max, permitTtlMs: 30_000 } as const;
     const request = check(policy, { onFailure: 'local' });
