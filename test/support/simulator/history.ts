@@ -18,6 +18,11 @@ export interface History {
   /** Settings of `redis`, as in the configuration file. Default: a timeout of `TIMEOUT_MS`. */
   readonly redis?: object;
   readonly delays: Delays;
+  /**
+   * Redis needs this multiple of its measured time for each call. A Redis that is ten times as slow
+   * is as busy with a tenth of the requests. Default: 0, so that calls take no time.
+   */
+  readonly serviceTimeScale?: number;
   /** The Unix time at which the history begins. Default: that of `VirtualClock`. */
   readonly epoch?: number;
   /** When the period of a quota ends. Only the check reads it. */

@@ -5,6 +5,7 @@ import { maxSilenceMs, reconnectDelay } from '../../../src/redis/connections/con
 import type { LuaScript } from '../../../src/redis/lua-script.ts';
 import type { InstanceClock } from './instance-clock.ts';
 import type { RedisNode } from './redis-node.ts';
+import { serviceMsOf } from './service-time.ts';
 import type { World } from './world.ts';
 
 type Settle = (error: StoreError | undefined, reply?: unknown) => void;
@@ -145,9 +146,10 @@ export class RedisLink {
       return Promise.reject(notSent);
     }
 
-    const { clock, node } = this.#options;
+    const { clock, node, world } = this.#options;
     const session = this.#session;
     const life = this.#life;
+    const serviceMs = world.serviceTimeScale * serviceMsOf(script.name, keys.length, args.length);
     this.calls += 1;
     return new Promise((resolve, reject) => {
       const settle: Settle = (error, reply) => {
@@ -167,7 +169,7 @@ export class RedisLink {
             this.#lastReplyAt = clock.monotonic();
             settle(error, reply);
           });
-        }),
+        }, serviceMs),
       );
     });
   }

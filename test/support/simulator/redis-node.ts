@@ -1,7 +1,13 @@
 /** The process of a simulated Redis node. Its keys and commands are in redis-data.ts. */
 
-import type { Clock } from '../../../src/base/clock.ts';
+import type { Clock, Timer } from '../../../src/base/clock.ts';
 import { RedisData } from './redis-data.ts';
+
+/** What has arrived at a node, and the CPU time that the node needs for it. */
+interface Packet {
+  readonly handle: () => void;
+  readonly serviceMs: number;
+}
 
 /** A simulated Redis node, which can crash, hang, be replaced, and have a wrong clock. */
 export class RedisNode {
@@ -15,7 +21,9 @@ export class RedisNode {
   life = 0;
   isUp = true;
   #isHung = false;
-  #waiting: (() => void)[] = [];
+  #waiting: Packet[] = [];
+  /** Ends the service time of the packet on which the node works. */
+  #service: Timer | undefined;
   /** Called after a crash, for each connection. */
   readonly onCrash = new Set<() => void>();
 
@@ -30,16 +38,39 @@ export class RedisNode {
     return this.#clock.now() + this.skewMs;
   }
 
-  /** Handles a packet now, or as soon as the node continues. */
-  receive(handle: () => void): void {
-    if (this.#isHung) this.#waiting.push(handle);
-    else if (this.isUp) handle();
+  /** Handles a packet after all earlier packets, and after its own service time. */
+  receive(handle: () => void, serviceMs = 0): void {
+    this.#waiting.push({ handle, serviceMs });
+    this.#serve();
+  }
+
+  #serve(): void {
+    while (!this.#isHung && this.#service === undefined) {
+      const packet = this.#waiting.shift();
+      if (packet === undefined) return;
+      if (!this.isUp) continue;
+
+      if (packet.serviceMs === 0) packet.handle();
+      else this.#service = this.#clock.after(packet.serviceMs, () => this.#finish(packet));
+    }
+  }
+
+  #finish({ handle }: Packet): void {
+    this.#service = undefined;
+    handle();
+    this.#serve();
+  }
+
+  #dropPackets(): void {
+    this.#waiting = [];
+    this.#service?.cancel();
+    this.#service = undefined;
   }
 
   crash(): void {
     this.isUp = false;
     this.life += 1;
-    this.#waiting = [];
+    this.#dropPackets();
     for (const closed of this.onCrash) closed();
   }
   start(): void {
@@ -50,7 +81,7 @@ export class RedisNode {
   }
   resume(): void {
     this.#isHung = false;
-    for (const handle of this.#waiting.splice(0)) this.receive(handle);
+    this.#serve();
   }
 
   /** Continues as the replica of this node. Packets for the former primary are never handled. */
@@ -59,6 +90,6 @@ export class RedisNode {
     this.name = `${this.name}-replica`;
     this.isUp = true;
     this.#isHung = false;
-    this.#waiting = [];
+    this.#dropPackets();
   }
 }

@@ -12,6 +12,7 @@ import { drawHistory } from './draw-history.ts';
 import { drawQuota } from './draw-quota.ts';
 import type { History } from './history.ts';
 import { checkHungLeader, drawHungLeader } from './hung-leader-scenario.ts';
+import { checkLoad, drawLoad } from './load-scenario.ts';
 import type { PlayedHistory } from './play-history.ts';
 import { checkRecords, drawPeerRecords, drawRecords } from './records-scenario.ts';
 import { checkRefunds, drawRefunds } from './refunds-scenario.ts';
@@ -47,6 +48,7 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'shares', draw: drawSharesWithDenials, check: checkShares },
   { name: 'relapses', draw: drawRelapses, check: checkRelapses },
   { name: 'failovers', draw: drawFailover, check: checkFailover },
+  { name: 'loads', draw: drawLoad, check: checkLoad },
   joinedBySteadyClient({ name: 'data', draw: drawData, check: checkData }),
   joinedBySteadyClient({ name: 'peer-records', draw: drawPeerRecords, check: checkRecords }),
   joinedBySteadyClient({ name: 'fleets', draw: drawFleet, check: checkFleet }),

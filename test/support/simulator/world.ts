@@ -24,6 +24,8 @@ export interface WorldOptions {
   readonly seed: number;
   readonly nodes: number;
   readonly delays: Delays;
+  /** See `History.serviceTimeScale`. */
+  readonly serviceTimeScale?: number;
   /** The Unix time, in milliseconds, at which the world begins. */
   readonly epoch?: number;
   /** Receives what happens, for the trace of a history. */
@@ -39,12 +41,14 @@ export class World {
   /** All packets take up to this much longer. */
   extraDelayMs = 0;
   readonly seed: number;
+  readonly serviceTimeScale: number;
   readonly #options: WorldOptions;
   readonly #random: Random;
 
   constructor(options: WorldOptions) {
     this.clock = new VirtualClock(options.epoch);
     this.seed = options.seed;
+    this.serviceTimeScale = options.serviceTimeScale ?? 0;
     this.#options = options;
     this.#random = seededRandom(options.seed);
     this.nodes = Array.from(
