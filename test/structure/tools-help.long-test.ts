@@ -18,6 +18,7 @@ const TOOLS_WITHOUT_SCRIPT = [
   'tools/bench/library.ts',
   'tools/bench/limits/main.ts',
   'tools/bench/publish.ts',
+  'tools/bench/recovery/main.ts',
   'tools/bench/redis-sizing.ts',
   'tools/bench/run.ts',
   'tools/bench/transports.ts',

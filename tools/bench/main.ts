@@ -32,8 +32,8 @@ program
   .command('leases', 'checks in Redis with and without leases', {
     executableFile: 'leases.ts',
   })
-  .command('recovery', 'a recovery of Redis with many counters', {
-    executableFile: 'recovery.ts',
+  .command('recovery', 'a recovery of Redis under load, or with many counters', {
+    executableFile: 'recovery/main.ts',
   })
   .command('redis-sizing', 'CPU time and memory of Redis', {
     executableFile: 'redis-sizing.ts',

@@ -1,13 +1,14 @@
 /** Takes a fleet of one size through all phases of the benchmark. */
 import assert from 'node:assert/strict';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { reasonOf } from '../../../src/base/errors.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
 import type { RedisCluster } from '../../../test/support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../../test/support/servers/redis-cluster.ts';
+import { DriverProcess } from '../driver-process.ts';
 import { excessBound } from './customer.ts';
-import { DriverProcess } from './driver-process.ts';
 import { QUOTA } from './instance.ts';
 import { findObstacle, maxClientsFor } from './machine.ts';
 import type { Command, DriverReport, DriverSettings, History, NodeChecks } from './messages.ts';
@@ -19,6 +20,7 @@ export const NODES = 3;
 export const OUTAGE_MS = 2_000;
 /** The number of customers in all. About a third of them have their counter on each node. */
 const CUSTOMERS = 60;
+const DRIVER_FILE = join(import.meta.dirname, 'driver.ts');
 const MIN_DRIVERS = 2;
 const MAX_INSTANCES_PER_DRIVER = 2_500;
 /** All drivers together may use this much heap, which keeps a run below 12 GB. */
@@ -151,7 +153,7 @@ class Fleet implements AsyncDisposable {
   readonly #cluster: RedisCluster;
   readonly #size: number;
   readonly #settings: FleetSettings;
-  readonly #drivers: readonly DriverProcess[];
+  readonly #drivers: readonly DriverProcess<Command, DriverReport>[];
   /** After the start, the first node is the one with the heartbeats. */
   #nodes: readonly Redis[];
 
@@ -169,7 +171,9 @@ class Fleet implements AsyncDisposable {
     this.#drivers = Array.from({ length: drivers }, (_, index) => {
       const partOf = (total: number): number => Math.floor((total + index) / drivers);
       const own = { nodes, instances: partOf(instances), customers: partOf(CUSTOMERS) };
-      return new DriverProcess({ ...settings, ...own }, Math.floor(HEAP_MEGABYTES / drivers));
+      const driverSettings: DriverSettings = { ...settings, ...own };
+      const heapLimit = `--max-old-space-size=${Math.floor(HEAP_MEGABYTES / drivers)}`;
+      return new DriverProcess(DRIVER_FILE, driverSettings, [heapLimit]);
     });
   }
 

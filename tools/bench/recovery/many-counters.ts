@@ -1,40 +1,26 @@
 /**
- * Measures a recovery with many counters, for docs/concepts/benchmarks.md. Three instances count
- * requests for all keys during an outage of Redis, and serve live traffic while Redis returns.
- *
- * Prints a Markdown table to stdout and progress to stderr. Needs an otherwise idle machine.
+ * Measures a recovery with many counters. Three gateways count requests for all keys during an
+ * outage of Redis, and serve live traffic while Redis returns.
  */
 import assert from 'node:assert/strict';
-import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Command } from 'commander';
 import { Redis as Client } from 'ioredis';
 import { Agent } from 'undici';
-import { hashSlot } from '../../src/redis/connections/hash-slot.ts';
-import { hashText } from '../../src/request/keys/key-hash.ts';
-import type { Gateway } from '../../test/support/instances/gateway-process.ts';
-import { startAsChildProcess } from '../../test/support/instances/gateway-process.ts';
-import { metric } from '../../test/support/instances/metrics.ts';
-import type { TimedAnswer } from '../../test/support/instances/redis-fleet.ts';
-import { ask } from '../../test/support/instances/redis-fleet.ts';
-import type { Redis } from '../../test/support/servers/redis.ts';
-import { startRedis } from '../../test/support/servers/redis.ts';
-import { startRedisCluster } from '../../test/support/servers/redis-cluster.ts';
-import { eventually } from '../../test/support/time/eventually.ts';
-import { wholeNumberFrom } from '../whole-number.ts';
-import { describeCommit, describeMachine } from './machine.ts';
+import type { Gateway } from '../../../test/support/instances/gateway-process.ts';
+import { metric } from '../../../test/support/instances/metrics.ts';
+import type { TimedAnswer } from '../../../test/support/instances/redis-fleet.ts';
+import { ask } from '../../../test/support/instances/redis-fleet.ts';
+import { DeliveryWatch, isWatched } from './delivery-watch.ts';
+import type { LimitName } from './instances.ts';
+import { LIMIT, startGateway, untilFleetSize, WINDOW_MS } from './instances.ts';
+import type { Column } from './output.ts';
+import { progress, showSeconds } from './output.ts';
+import type { Store } from './stores.ts';
 
-const ROOT = join(import.meta.dirname, '../..');
 const INSTANCES = 3;
-const LIMIT = 100;
-/** Each limit has the route of its name. */
-const WINDOW_MS = { hourly: 3_600_000, short: 10_000 };
-type LimitName = keyof typeof WINDOW_MS;
 
 /** A busy key nearly uses up its limit in the outage, so each instance has a full log for it. */
 const BUSY = { fraction: 0.003, requests: 93 };
-/** The count of every hundredth light key is verified at the end. */
-const VERIFIED_EVERY = 100;
 const PARALLEL_REQUESTS = 96;
 
 /** The live traffic starts this long before Redis returns, so that the floods use up a limit. */
@@ -44,87 +30,18 @@ const PER_SECOND = { flood: 50, honestClient: 8, lightKeys: 200 };
 
 const SAMPLE_MS = 100;
 const PING_MS = 5;
-/** Redis looks up fewer keys than this for one live request, or for one sample of an idle fleet. */
-const MAX_LOOKUPS = { perRequest: 5, idle: 200 };
 
-/** A Redis whose outage the benchmark starts and ends. */
-interface Store extends AsyncDisposable {
-  /** The section `redis` of the configuration. */
-  readonly config: object;
-  /** Returns whether the outage affects the counters of an API key. */
-  isAffected(key: string): boolean;
-  fail(): Promise<void>;
-  /** Resolves with the server that has the affected counters from now on. */
-  recover(): Promise<Redis>;
-}
-
-/** The sum of each metric from the start of the processes until `at`. */
+/** The total of each figure until `at`. */
 interface Sample {
   readonly at: number;
   readonly fallbacks: number;
-  readonly lookups: number;
+  readonly deliveries: number;
   readonly cpuSeconds: number;
-  readonly requests: number;
 }
 
 interface LiveAnswer extends Pick<TimedAnswer, 'status' | 'ms'> {
   readonly client: 'honest' | `flood-${LimitName}`;
   readonly sentAt: number;
-}
-
-/** The replica takes over only on command, so that the outage lasts until all keys have units. */
-async function startCluster(): Promise<Store> {
-  const args = ['--cluster-replica-no-failover', 'yes'];
-  const cluster = await startRedisCluster({ nodeTimeoutMs: 5_000, args });
-  const [primary, , , replica] = cluster.nodes;
-  assert(primary !== undefined && replica !== undefined, 'the first primary has a replica');
-  const lastSlot = Math.floor(16_384 / 3);
-  return {
-    config: { cluster: cluster.nodes.map(({ url }) => url) },
-    isAffected: (key) => hashSlot(hashText(key)) <= lastSlot,
-    fail: () => primary.kill9(),
-    async recover() {
-      await replica.cli('CLUSTER', 'FAILOVER', 'TAKEOVER');
-      return replica;
-    },
-    [Symbol.asyncDispose]: () => cluster.stop(),
-  };
-}
-
-async function startSingleRedis(): Promise<Store> {
-  const redis = await startRedis();
-  return {
-    config: { url: redis.url },
-    isAffected: () => true,
-    fail: () => redis.kill9(),
-    async recover() {
-      await redis.restart();
-      return redis;
-    },
-    [Symbol.asyncDispose]: () => redis.stop(),
-  };
-}
-
-const STORES = { cluster: startCluster, single: startSingleRedis };
-
-function startInstance(checkout: string, store: Store): Promise<Gateway> {
-  const limits = Object.entries(WINDOW_MS);
-  return startAsChildProcess({
-    env: { NODE_ENV: 'production' },
-    program: [process.execPath, join(checkout, 'bin/sluice.cjs')],
-    config: {
-      log: { level: 'warn', access: 'off' },
-      redis: store.config,
-      routes: limits.map(([name]) => ({
-        match: { path: `/${name}` },
-        respond: { status: 200 },
-        limits: [name],
-      })),
-      limits: Object.fromEntries(
-        limits.map(([name, ms]) => [name, { key: 'header:x-api-key', rate: `${LIMIT}/${ms}ms` }]),
-      ),
-    },
-  });
 }
 
 /** The clients of one measurement. All of their keys are affected by the outage. */
@@ -178,22 +95,24 @@ class Clients implements AsyncDisposable {
       }
       await Promise.all(answered);
     };
-    const honest = this.#keys('honest', HONEST_CLIENTS);
-    const unverified = this.#light.filter((_, index) => index % VERIFIED_EVERY !== 0);
+    const isUnwatched = (key: string): boolean => !isWatched(key);
+    const flood = this.#keys('flood', 1, isUnwatched);
+    const honest = this.#keys('honest', HONEST_CLIENTS, isUnwatched);
+    const unwatched = this.#light.filter(isUnwatched);
     await Promise.all([
-      send('flood-hourly', 'hourly', this.#keys('flood', 1), PER_SECOND.flood),
-      send('flood-short', 'short', this.#keys('flood', 1), PER_SECOND.flood),
+      send('flood-hourly', 'hourly', flood, PER_SECOND.flood),
+      send('flood-short', 'short', flood, PER_SECOND.flood),
       send('honest', 'short', honest, HONEST_CLIENTS * PER_SECOND.honestClient),
       // The last keys are among the last to be delivered, so most requests precede their delivery.
-      send('honest', 'hourly', unverified.reverse(), PER_SECOND.lightKeys),
+      send('honest', 'hourly', unwatched.reverse(), PER_SECOND.lightKeys),
     ]);
   }
 
-  /** Asks another instance about some light keys, and describes how many have a wrong count. */
+  /** Asks another instance about the watched light keys, and describes how many counts are wrong. */
   async verifyCounts(): Promise<string> {
     // One request came before the outage, one during the outage, and the third one asks.
     const expected = `;a=${LIMIT - 3};`;
-    const verified = [...this.#light.entries()].filter(([index]) => index % VERIFIED_EVERY === 0);
+    const verified = [...this.#light.entries()].filter(([, key]) => isWatched(key));
     let wrong = 0;
     for (const [index, key] of verified) {
       const { headers } = await this.#ask(index + 1, key, 'hourly');
@@ -211,10 +130,11 @@ class Clients implements AsyncDisposable {
     return ask(this.#agent, gateway.url, key, `/${limit}`);
   }
 
-  #keys(prefix: string, count: number): string[] {
+  #keys(prefix: string, count: number, isSuitable = (_key: string) => true): string[] {
     const keys: string[] = [];
     for (let number = 0; keys.length < count; number++) {
-      if (this.#store.isAffected(`${prefix}-${number}`)) keys.push(`${prefix}-${number}`);
+      const key = `${prefix}-${number}`;
+      if (this.#store.isAffected(key) && isSuitable(key)) keys.push(key);
     }
     return keys;
   }
@@ -223,7 +143,7 @@ class Clients implements AsyncDisposable {
 async function takeSample(
   redis: Client,
   gateways: readonly Gateway[],
-  clients: Clients,
+  watch: DeliveryWatch,
 ): Promise<Sample> {
   const [info, ...fallbacks] = await Promise.all([
     redis.info(),
@@ -233,16 +153,12 @@ async function takeSample(
   return {
     at: performance.now(),
     fallbacks: fallbacks.reduce((sum, count) => sum + count),
-    lookups: field('keyspace_hits') + field('keyspace_misses'),
+    deliveries: watch.writes,
     cpuSeconds: field('used_cpu_user') + field('used_cpu_sys'),
-    requests: clients.answers.length,
   };
 }
 
-/**
- * Takes samples until a whole short window has passed without a fallback or a delivery. No metric
- * counts deliveries, so they show as more lookups in Redis than the live traffic explains.
- */
+/** Takes samples until a whole short window has passed without a fallback or a delivery. */
 async function watchRecovery(sample: () => Promise<Sample>) {
   const first = await sample();
   let previous = first;
@@ -251,9 +167,7 @@ async function watchRecovery(sample: () => Promise<Sample>) {
   while (previous.at < Math.max(lastFallback.at, lastDelivery.at) + WINDOW_MS.short) {
     await sleep(SAMPLE_MS);
     const next = await sample();
-    const requests = next.requests - previous.requests;
-    const liveLookups = MAX_LOOKUPS.idle + requests * MAX_LOOKUPS.perRequest;
-    if (next.lookups - previous.lookups > liveLookups) lastDelivery = next;
+    if (next.deliveries > previous.deliveries) lastDelivery = next;
     if (next.fallbacks > previous.fallbacks) lastFallback = next;
     previous = next;
   }
@@ -289,22 +203,19 @@ function mostInWindow(answers: readonly LiveAnswer[], limit: LimitName): number 
   return Math.max(0, ...allowed.map(({ sentAt }) => countFrom(sentAt)));
 }
 
-function progress(step: string): void {
-  process.stderr.write(`${Math.round(process.uptime())} s: ${step}\n`);
-}
-
-/** Plays one outage, and returns the cells of its column by the titles of the rows. */
-async function measure(store: Store, checkout: string, counters: number) {
+/** Plays one outage, in which the gateways allow requests for this many counters. */
+export async function measureManyCounters(
+  store: Store,
+  checkout: string,
+  counters: number,
+): Promise<Column> {
   await using stack = new AsyncDisposableStack();
   const gateways = await Promise.all(
-    Array.from({ length: INSTANCES }, async () => stack.use(await startInstance(checkout, store))),
+    Array.from({ length: INSTANCES }, async () =>
+      stack.use(await startGateway(checkout, store.config)),
+    ),
   );
-  for (const { adminUrl } of gateways) {
-    await eventually(
-      'the instance knows the size of the fleet',
-      async () => (await metric(adminUrl, /^sluice_live_instances/)) === INSTANCES,
-    );
-  }
+  for (const gateway of gateways) await untilFleetSize(gateway, INSTANCES);
   const clients = stack.use(new Clients(gateways, store, counters));
   progress('requests before the outage');
   await clients.useAllKeys(INSTANCES);
@@ -317,15 +228,16 @@ async function measure(store: Store, checkout: string, counters: number) {
   stack.defer(() => end.abort());
   const traffic = clients.sendLiveTraffic(end.signal);
   await sleep(LEAD_MS);
-  const redis = new Client((await store.recover()).url);
+  const { url } = await store.recover();
   const returnedAt = performance.now();
-  stack.defer(() => redis.disconnect());
+  const redis = stack.adopt(new Client(url), (client) => client.disconnect());
+  const watch = stack.use(await DeliveryWatch.start(url));
   await redis.config('SET', 'slowlog-log-slower-than', 500, 'slowlog-max-len', 50_000);
   await redis.slowlog('RESET');
 
   const ping = longestPing(redis, end.signal);
   const { first, lastFallback, lastDelivery } = await watchRecovery(() =>
-    takeSample(redis, gateways, clients),
+    takeSample(redis, gateways, watch),
   );
   end.abort();
   await traffic;
@@ -333,10 +245,9 @@ async function measure(store: Store, checkout: string, counters: number) {
   const answers = clients.answers.filter(({ sentAt }) => sentAt >= returnedAt);
   const honest = answers.filter(({ client }) => client === 'honest');
   const denied = honest.filter(({ status }) => status !== 200);
-  const secondsUntil = ({ at }: Sample): string => `${((at - returnedAt) / 1_000).toFixed(1)} s`;
   return {
-    'until the last fallback': secondsUntil(lastFallback),
-    'until the last delivery': secondsUntil(lastDelivery),
+    'until the last fallback': showSeconds(lastFallback.at - returnedAt),
+    'until the last delivery': showSeconds(lastDelivery.at - returnedAt),
     'CPU time of Redis': `${(lastDelivery.cpuSeconds - first.cpuSeconds).toFixed(1)} s`,
     'longest script call': `${Math.ceil(await longestScriptMs(redis))} ms`,
     'longest `PING`': `${Math.ceil(await ping)} ms`,
@@ -347,29 +258,3 @@ async function measure(store: Store, checkout: string, counters: number) {
     'wrong counts afterwards': await clients.verifyCounts(),
   };
 }
-
-const options = new Command('npm run bench -- recovery')
-  .description('Measures a recovery of Redis with many counters.')
-  .option('--counters <number>', 'counters with units of the outage', wholeNumberFrom(1_000), 1e5)
-  .option('--only <word>', `one of ${Object.keys(STORES).join(' and ')}`, '')
-  .option('--before <folder>', 'also measure another checkout')
-  .parse()
-  .opts<{ counters: number; only: string; before?: string }>();
-const checkouts = options.before === undefined ? [ROOT] : [resolve(options.before), ROOT];
-
-const head = [''];
-const rows = new Map<string, readonly (string | number)[]>();
-for (const [name, startStore] of Object.entries(STORES)) {
-  if (!name.includes(options.only)) continue;
-  for (const checkout of checkouts) {
-    head.push(`${name}, ${describeCommit(checkout)}`);
-    progress(`${head.at(-1)}`);
-    await using store = await startStore();
-    for (const [title, cell] of Object.entries(await measure(store, checkout, options.counters))) {
-      rows.set(title, [...(rows.get(title) ?? [title]), cell]);
-    }
-  }
-}
-const lines = [head, head.map((title) => (title === '' ? '---' : '---:')), ...rows.values()];
-for (const cells of lines) process.stdout.write(`| ${cells.join(' | ')} |\n`);
-process.stdout.write(`\n${describeMachine()}\n`);

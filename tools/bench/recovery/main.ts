@@ -1,0 +1,144 @@
+/**
+ * `npm run bench -- recovery`: measures how Sluice recovers from a fault of Redis, for
+ * docs/concepts/benchmarks.md. The README of the benchmarks describes the method.
+ *
+ * Prints a Markdown table to stdout and progress to stderr. Needs an otherwise idle machine.
+ */
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { Command, Option } from 'commander';
+import { wholeNumberFrom } from '../../whole-number.ts';
+import { describeCommit, describeMachine } from '../machine.ts';
+import type { BusyPlan } from './busy-redis.ts';
+import { measureBusyRedis } from './busy-redis.ts';
+import { canLimitCpu } from './cpu-limit.ts';
+import type { FleetPlan } from './large-fleet.ts';
+import { measureLargeFleet } from './large-fleet.ts';
+import { measureManyCounters } from './many-counters.ts';
+import type { Column } from './output.ts';
+import { formatColumns, progress } from './output.ts';
+import { startCrashingCluster, startCrashingRedis, startHangingRedis } from './stores.ts';
+
+/** The flags that all measurements have. */
+interface Checkouts {
+  readonly checkout: string;
+  readonly before?: string;
+}
+
+/** The flag of the measurements that have several setups of Redis. */
+interface Choice {
+  readonly only?: string;
+}
+
+/** One setup, which gets a column for each checkout. */
+interface Run {
+  readonly title: string;
+  measure(checkout: string): Promise<Column>;
+}
+
+const ROOT = join(import.meta.dirname, '../../..');
+
+const CRASHES = [
+  { name: 'cluster', startStore: startCrashingCluster },
+  { name: 'single', startStore: startCrashingRedis },
+];
+const FAULTS_UNDER_LOAD = [
+  { name: 'single', startStore: startHangingRedis, outageMs: 2_000 },
+  // A replica takes over about a second after the node timeout.
+  { name: 'cluster', startStore: startCrashingCluster, outageMs: 6_000 },
+];
+
+const program = new Command('npm run bench -- recovery').description(
+  'Measures how Sluice recovers from a fault of Redis.',
+);
+
+function addMeasurement(name: string, description: string, isDefault = false): Command {
+  return program
+    .command(name, { isDefault })
+    .description(description)
+    .option('--checkout <folder>', 'the checkout to measure', ROOT)
+    .option('--before <folder>', 'also measure another checkout');
+}
+
+function onlyOneOf(setups: readonly { name: string }[]): Option {
+  const names = setups.map(({ name }) => name);
+  return new Option('--only <setup>', 'measure one setup of Redis').choices(names);
+}
+
+function chosenOf<T extends { name: string }>(setups: readonly T[], { only }: Choice): T[] {
+  return setups.filter(({ name }) => only === undefined || name === only);
+}
+
+function checkoutsOf({ before, checkout }: Checkouts): string[] {
+  return [before, checkout].filter((folder) => folder !== undefined).map((each) => resolve(each));
+}
+
+function requireBundles(flags: Checkouts): void {
+  for (const checkout of checkoutsOf(flags)) {
+    if (existsSync(join(checkout, 'dist/index.mjs'))) continue;
+    program.error(`error: ${checkout} has no bundle (run npm run build there)`);
+  }
+}
+
+async function printTable(runs: readonly Run[], flags: Checkouts): Promise<void> {
+  const columns: [string, Column][] = [];
+  for (const run of runs) {
+    for (const checkout of checkoutsOf(flags)) {
+      const title = `${run.title}, ${describeCommit(checkout)}`;
+      progress(title);
+      columns.push([title, await run.measure(checkout)]);
+    }
+  }
+  process.stdout.write(`${formatColumns(columns)}\n\n${describeMachine()}\n`);
+}
+
+addMeasurement('counters', 'three gateways deliver many counters, with live traffic', true)
+  .option('--counters <number>', 'counters with units of the outage', wholeNumberFrom(1_000), 1e5)
+  .addOption(onlyOneOf(CRASHES))
+  .action((flags: Checkouts & Choice & { counters: number }) => {
+    const runs = chosenOf(CRASHES, flags).map(({ name, startStore }) => ({
+      title: name,
+      async measure(checkout: string) {
+        await using store = await startStore();
+        return await measureManyCounters(store, checkout, flags.counters);
+      },
+    }));
+    return printTable(runs, flags);
+  });
+
+addMeasurement('busy', 'a busy Redis hangs, or a primary of a busy Cluster crashes')
+  .option('--processes <number>', 'library processes', wholeNumberFrom(1), 8)
+  .option('--rate <number>', 'checks per second of all processes', wholeNumberFrom(1), 10_000)
+  .option('--cpu <percent>', 'limit each Redis server to a part of a core', wholeNumberFrom(1))
+  .option('--seconds <number>', 'duration of the load after the fault', wholeNumberFrom(6), 25)
+  .addOption(onlyOneOf(FAULTS_UNDER_LOAD))
+  .action(async (flags: Checkouts & Choice & Omit<BusyPlan, 'outageMs'>) => {
+    if (flags.cpu !== undefined && !canLimitCpu) {
+      progress('skipped: --cpu needs a writable control group with the CPU controller (try root)');
+      return;
+    }
+    requireBundles(flags);
+    const limit = flags.cpu === undefined ? '' : ` with ${flags.cpu}% of a core`;
+    const runs = chosenOf(FAULTS_UNDER_LOAD, flags).map(({ name, startStore, outageMs }) => ({
+      title: `${name}${limit}, ${flags.processes} processes`,
+      measure: (checkout: string) => measureBusyRedis(startStore, checkout, { ...flags, outageMs }),
+    }));
+    await printTable(runs, flags);
+  });
+
+addMeasurement('fleet', 'a large fleet delivers many counters to a distant Redis')
+  .option('--instances <number>', 'size of the fleet', wholeNumberFrom(2), 24)
+  .option('--counters <number>', 'counters with units of the outage', wholeNumberFrom(1_000), 1e5)
+  .option('--delay <ms>', 'delay in each direction', wholeNumberFrom(0), 1)
+  .option('--on-one-instance', 'one instance has all counters', false)
+  .action((flags: Checkouts & FleetPlan) => {
+    requireBundles(flags);
+    const holders = flags.onOneInstance ? `1 of ${flags.instances}` : flags.instances;
+    const run = {
+      title: `counters on ${holders} instances`,
+      measure: (checkout: string) => measureLargeFleet(checkout, flags),
+    };
+    return printTable([run], flags);
+  });
+
+await program.parseAsync();
