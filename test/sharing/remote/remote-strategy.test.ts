@@ -102,7 +102,7 @@ class Fixture {
   }
 
   /** Returns the check of a new client whose counter is on this node. */
-  clientOn(node: NodeName, policy = QUOTA): Check {
+  clientOn(node: NodeName, policy: Policy = QUOTA): Check {
     for (;;) {
       this.#lastClient += 1;
       const counter = `limit:{client-${this.#lastClient}}`;
@@ -279,6 +279,62 @@ describe('if the connection breaks before Redis confirms a charge', () => {
 
     assert.equal(await fixture.charged(client), 30);
     assert.deepEqual(fixture.uncertain, { no_reply: 1 });
+  });
+});
+
+describe('while a refund to a node is overdue', () => {
+  /** One of two reservations of 30 units was refunded to a hung node, which now works again. */
+  async function loseRefund() {
+    const fixture = await Fixture.start();
+    const client = { ...fixture.clientOn('a'), cost: 30 };
+    const [first, second] = [await fixture.allow(client), await fixture.allow(client)];
+    fixture.health.a = 'hung';
+    fixture.strategy.settle(client, first, 1);
+    await fixture.pass(2 * TIMEOUT_MS);
+    fixture.health.a = 'up';
+    return { fixture, client, second };
+  }
+
+  it('later refunds wait until its call has ended, and only the first is reported', async () => {
+    const { fixture, client, second } = await loseRefund();
+    fixture.strategy.settle(client, second, 1);
+    await fixture.pass(1_000);
+    assert.equal(await fixture.charged(client), 60);
+
+    await fixture.breakConnections();
+    assert.equal(await fixture.charged(client), 31);
+    assert.deepEqual(fixture.uncertain, { no_reply: 1 });
+  });
+
+  it('a shutdown still sends later refunds', async () => {
+    const { fixture, client, second } = await loseRefund();
+    fixture.strategy.settle(client, second, 1);
+    await fixture.pass(1);
+    await fixture.stop();
+
+    assert.equal(await fixture.charged(client), 31);
+  });
+
+  it('other nodes get their refunds', async () => {
+    const { fixture } = await loseRefund();
+    const other = { ...fixture.clientOn('b'), cost: 30 };
+    fixture.strategy.settle(other, await fixture.allow(other), 1);
+    await fixture.pass(1);
+
+    assert.equal(await fixture.charged(other), 1);
+  });
+
+  it('permits on the node are renewed and released', async () => {
+    const { fixture } = await loseRefund();
+    const policy: Policy = { algorithm: 'concurrency', limit: LIMIT, permitTtlMs: 3_000 };
+    const client = fixture.clientOn('a', policy);
+    const decision = await fixture.allow(client);
+    await fixture.pass(4_000);
+    assert.equal(await fixture.charged(client), 1);
+
+    fixture.strategy.settle(client, decision, 0);
+    await fixture.pass(1);
+    assert.equal(await fixture.charged(client), 0);
   });
 });
 
