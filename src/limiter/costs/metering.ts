@@ -88,7 +88,7 @@ export class Metering implements Meter, Charges {
     if ('kind' in reservation) return reservation;
 
     this.#gauges.set(limit, gauge);
-    return { ...unread, ...reservation };
+    return { ...unread, ...reservation, isReservation: limit.reserve !== 0 };
   }
 
   /** Returns the demand of a limit whose cost is in an unread body. It asks for any unit left. */

@@ -62,6 +62,24 @@ export function lossStatusOf(evidence: Evidence): LossStatus {
   return { kind: 'unchanged' };
 }
 
+/** The writes that a node lacks, by one or more loss statuses. */
+export interface Loss {
+  /** The time of the node from which writes may be missing. */
+  readonly since: number;
+  /** The same time without mere suspicions. It is infinite if all watermarks were intact. */
+  readonly provenSince: number;
+}
+
+/** Combines a status with an earlier loss. A watermark that has expired is not intact. */
+export function lossOf(status: Exclude<LossStatus, { kind: 'unchanged' }>, earlier?: Loss): Loss {
+  const isIntact = status.kind === 'unknown' && status.since > 0;
+  const provenSince = isIntact ? Number.POSITIVE_INFINITY : status.since;
+  return {
+    since: Math.min(status.since, earlier?.since ?? status.since),
+    provenSince: Math.min(provenSince, earlier?.provenSince ?? provenSince),
+  };
+}
+
 /** Returns whether another server has taken over, and may not have got the latest writes. */
 function isReplaced({ confirmed, found, isOriginalPrimary, isHandover }: Evidence): boolean {
   const areRunsKnown = confirmed.run.id !== '' && found.run.id !== '';

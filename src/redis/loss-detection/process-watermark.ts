@@ -48,6 +48,11 @@ interface WatermarkReply extends Pick<Evidence, 'found' | 'now' | 'isOriginalPri
 const NO_WATERMARK: Watermark = { at: 0, run: { id: '', hasAof: false } };
 /** A node that was not asked for this long plus a timeout may have failed and been replaced. */
 const MAX_HANDOVER_GAP_MS = 3_000;
+/**
+ * A planned failover pauses clients only briefly. A node that redirects a call later than this, and
+ * after the timeout, may have hung and confirmed writes that its successor lacks.
+ */
+const MAX_HANDOVER_PAUSE_MS = 1_000;
 
 /**
  * Remembers what Redis has confirmed, and turns each reply into {@link Evidence}. The key stays the
@@ -149,7 +154,9 @@ export class ProcessWatermark {
   #isHandover({ sentAt }: Renewal, replyingNode: string): boolean {
     if (this.#answeringNode === undefined || this.#answeringNode === replyingNode) return false;
 
-    const { timeoutMs } = this.#options;
+    const { clock, timeoutMs } = this.#options;
+    if (clock.monotonic() - sentAt > Math.max(MAX_HANDOVER_PAUSE_MS, timeoutMs)) return false;
+
     const isOverdue = (call: Renewal): boolean => sentAt - call.sentAt > timeoutMs;
     const wasWatched = sentAt - this.#answeredAt <= MAX_HANDOVER_GAP_MS + timeoutMs;
     return wasWatched && !this.#pending.values().some(isOverdue);

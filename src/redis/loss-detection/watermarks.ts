@@ -32,7 +32,8 @@
  *   restores all counters that it remembers.
  * - A replica takes over, and has the watermark 12:00:13. The watermark is intact, but the last 5
  *   requests came after it, and may not have reached the replica. The status is `unknown`, since
- *   12:00:13, and the process restores the counters that it has used since then.
+ *   12:00:13, and the process restores the counters that it has used since then. It leaves out
+ *   limits that reserve and refund: one undone refund can cost a client more than a lost second.
  * - Redis restarts from its append-only file, and has the watermark 12:00:13. Sluice trusts that
  *   file to have the last 5 requests, too. The status is `unchanged`, and nothing is restored.
  *
@@ -52,8 +53,8 @@ import { heartbeatIntervalMs } from '../fleet-timing.ts';
 import type { ScriptCall, ScriptRunner } from '../lua-script.ts';
 import { loadScript, runCall } from '../lua-script.ts';
 import type { RedisKeys } from '../redis-keys.ts';
-import type { Evidence, LossStatus } from './loss-status.ts';
-import { lossStatusOf } from './loss-status.ts';
+import type { Evidence, Loss, LossStatus } from './loss-status.ts';
+import { lossOf, lossStatusOf } from './loss-status.ts';
 import type { ProcessWatermarkOptions } from './process-watermark.ts';
 import { ProcessWatermark } from './process-watermark.ts';
 
@@ -69,14 +70,14 @@ export interface WatermarksOptions extends ProcessWatermarkOptions {
 
 /**
  * The renewals that are sent to a node together. Listeners get one loss status for the round, and
- * another one only if a later reply shows that the loss began earlier.
+ * another one only if a later reply shows that the loss began earlier, or proves it.
  */
 interface Round {
   readonly node: string;
   /** The number of renewals that the node has not answered yet. */
   awaited: number;
-  /** The earliest start of a loss that this round has reported to the listeners. */
-  since: number | undefined;
+  /** The loss that this round has reported to the listeners. */
+  loss: Loss | undefined;
 }
 
 const TICK_MS = 1_000;
@@ -97,6 +98,10 @@ const SHARD_WATERMARKS = 16;
 const RESETS_WITHOUT_WATERMARK =
   'since Redis saved the snapshot that it loaded (or, if Redis came ' +
   'back empty, in the last seconds before the loss)';
+const BUDGETS_RESTORED =
+  'budgets may be too high, because a restored count can include refunded reservations: ' +
+  'reset such a key with `sluice quota --reset` or the admin API';
+const BUDGETS_KEPT = 'limits with reservations are not restored, and may lack the latest changes';
 
 /**
  * Renews the watermarks of this process, and reports the {@link LossStatus} of each node.
@@ -193,7 +198,7 @@ export class Watermarks {
   fleetCall(): ScriptCall {
     const watermark = this.#watermarkIn(this.#options.keys.fleetWatermarks);
     const node = this.#nodeOf(watermark.key) ?? '';
-    return this.#callFor(watermark, { node, awaited: 1, since: undefined });
+    return this.#callFor(watermark, { node, awaited: 1, loss: undefined });
   }
 
   /**
@@ -272,7 +277,7 @@ export class Watermarks {
   }
 
   #renew(node: string, watermarks: readonly ProcessWatermark[]): Promise<void>[] {
-    const round: Round = { node, awaited: watermarks.length, since: undefined };
+    const round: Round = { node, awaited: watermarks.length, loss: undefined };
     return watermarks.map((watermark) => this.#send(this.#callFor(watermark, round)));
   }
 
@@ -315,21 +320,24 @@ export class Watermarks {
   #deliver(round: Round, node: string, status: LossStatus): void {
     round.awaited -= 1;
     if (status.kind === 'unchanged') {
-      if (round.awaited > 0 || round.since !== undefined) return;
+      if (round.awaited > 0 || round.loss !== undefined) return;
     } else {
-      if (round.since !== undefined && round.since <= status.since) return;
-      round.since = status.since;
+      const loss = lossOf(status, round.loss);
+      if (loss.since === round.loss?.since && loss.provenSince === round.loss.provenSince) return;
+      round.loss = loss;
       this.#report(node, status);
     }
     for (const listener of this.#statusListeners) listener(node, status);
   }
 
-  #report(node: string, { kind, since }: Exclude<LossStatus, { kind: 'unchanged' }>): void {
+  #report(node: string, status: Exclude<LossStatus, { kind: 'unchanged' }>): void {
     const { logger, telemetry } = this.#options;
+    const { kind, since } = status;
     const event =
       kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';
     const resets = since > 0 ? 'since then' : RESETS_WITHOUT_WATERMARK;
-    const hint = `repeat any key resets that you made ${resets}`;
+    const budgets = Number.isFinite(lossOf(status).provenSince) ? BUDGETS_RESTORED : BUDGETS_KEPT;
+    const hint = `repeat any key resets that you made ${resets}; ${budgets}`;
     telemetry.storeRollback();
     logger.warn(
       { node, ...(since > 0 && { since: new Date(since).toISOString() }), hint },

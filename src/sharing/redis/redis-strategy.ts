@@ -24,7 +24,8 @@ export class RedisStrategy extends RemoteStrategy {
   constructor(options: RedisStrategyOptions) {
     const { store, random, liveInstances } = options;
     const jitter = (pauseMs: number): number => retryPauseMs(pauseMs, liveInstances(), random);
-    super({ ...options, sharing: 'redis', jitter });
+    const hasProvenLoss = (slot: number): boolean => this.#recovery.hasProvenLoss(slot);
+    super({ ...options, sharing: 'redis', jitter, hasProvenLoss });
 
     this.#phases = store.phases;
     this.watermarks = store.watch({ ...options, process: this.process });

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Evidence, LossStatus } from '../../../src/redis/loss-detection/loss-status.ts';
 import {
+  lossOf,
   lossStatusOf,
   WATERMARK_LIFETIME_MS,
 } from '../../../src/redis/loss-detection/loss-status.ts';
@@ -58,4 +59,23 @@ describe('the loss status', () => {
       assert.deepEqual(lossStatusOf({ ...SAME_SERVER, ...evidence }), status);
     });
   }
+});
+
+describe('a loss', () => {
+  it('is not proven by an intact watermark', () => {
+    const loss = lossOf({ kind: 'unknown', since: AT });
+    assert.deepEqual(loss, { since: AT, provenSince: Number.POSITIVE_INFINITY });
+  });
+
+  it('counts as proven if the watermark may have expired, because the node may be empty', () => {
+    assert.deepEqual(lossOf({ kind: 'unknown', since: 0 }), { since: 0, provenSince: 0 });
+  });
+
+  it('keeps the times of a suspicion and a proof apart, in either order', () => {
+    const suspicion = { kind: 'unknown', since: AT } as const;
+    const proof = { kind: 'lost', since: AT + 1 } as const;
+    const both = { since: AT, provenSince: AT + 1 };
+    assert.deepEqual(lossOf(proof, lossOf(suspicion)), both);
+    assert.deepEqual(lossOf(suspicion, lossOf(proof)), both);
+  });
 });

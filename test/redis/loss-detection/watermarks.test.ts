@@ -16,9 +16,12 @@ import { KEYS, WatermarkedRedis, watermarksOn } from '../../support/stand-ins/wa
 
 const COUNTER = [KEYS.counter('any')];
 const EMPTY: LossStatus = { kind: 'lost', since: 0 };
+const BUDGETS =
+  'budgets may be too high, because a restored count can include refunded reservations: ' +
+  'reset such a key with `sluice quota --reset` or the admin API';
 const HINT_WITHOUT_WATERMARK =
   'repeat any key resets that you made since Redis saved the snapshot that it loaded ' +
-  '(or, if Redis came back empty, in the last seconds before the loss)';
+  `(or, if Redis came back empty, in the last seconds before the loss); ${BUDGETS}`;
 
 /**
  * Returns the watermarks of a process that has just started, and its loss statuses except
@@ -134,7 +137,7 @@ describe('a loss', () => {
       {
         node: redis.node,
         since: new Date(since).toISOString(),
-        hint: 'repeat any key resets that you made since then',
+        hint: `repeat any key resets that you made since then; ${BUDGETS}`,
       },
       { node: redis.node, hint: HINT_WITHOUT_WATERMARK },
     ]);
@@ -219,6 +222,34 @@ describe('another server after writes that no watermark covers', () => {
     const redis = new WatermarkedRedis();
     assert.deepEqual(await kindsAfter(redis, () => redis.promoteReplica()), []);
   });
+
+  for (const [pauseMs, expected] of [
+    [500, []],
+    [2_000, ['unknown']],
+  ] as const) {
+    const result = expected.length === 0 ? 'has them' : 'may lack them';
+    it(`${result} if the previous node redirects a renewal after ${pauseMs} ms`, async () => {
+      const redis = new WatermarkedRedis({ hasAof: true });
+      let redirection = Promise.resolve();
+      const runner: ScriptRunner = {
+        ...redis,
+        run: (...call) => redirection.then(() => redis.run(...call)),
+      };
+      const { watermarks, statuses } = await watch(redis, 'a', runner);
+      watermarks.announceWrite(COUNTER);
+
+      redirection = new Promise((resolve) => redis.clock.after(pauseMs, resolve));
+      void watermarks.check(redis.node);
+      redis.promoteReplica();
+      redis.clock.advance(pauseMs);
+      await redis.pass(0);
+
+      assert.deepEqual(
+        statuses.map(({ kind }) => kind),
+        expected,
+      );
+    });
+  }
 
   for (const failure of ['refused', 'no reply', 'frozen', undefined] as const) {
     it(`may lack them if the previous node was ${failure ?? 'not asked for long'}`, async () => {

@@ -46,9 +46,12 @@ export class Account implements CounterEntry {
   state: WindowedState | undefined = undefined;
   /**
    * When a reply or a charge of this instance last updated `state`. After a rollback of the store
-   * to a later time, the store still has these units, so the account is not restored.
+   * to a later time, the store still has these units, so the account is not restored. A check that
+   * times out leaves this time unchanged, because the rest of `state` is as old as before.
    */
   countUpdatedAt = 0;
+  /** When a check last timed out, although its request was allowed. */
+  timedOutAt: number | undefined = undefined;
   /** When the store sent the last reply that was applied to `state`. A later reset voids it. */
   replyAppliedAt = 0;
   /**
