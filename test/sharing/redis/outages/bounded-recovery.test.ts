@@ -113,6 +113,31 @@ describe('after an outage, a fleet', () => {
   });
 });
 
+describe('a release that has timed out', () => {
+  async function releaseIntoHang() {
+    const cluster = await VirtualCluster.start();
+    const client = cluster.client({ algorithm: 'concurrency', limit: 1, permitTtlMs: 30_000 });
+    const decision = await cluster.decide(0, client);
+    cluster.home.hang();
+    cluster.instance(0).settle(client, decision, 1);
+    await cluster.pass(2_000);
+    return { cluster, client };
+  }
+
+  it('is not repeated while the node may still execute it', async () => {
+    const { cluster } = await releaseIntoHang();
+    await cluster.recover();
+    assert.equal(cluster.home.calls.filter(({ script }) => script === 'settle').length, 1);
+  });
+
+  it('is repeated to the node that takes over', async () => {
+    const { cluster, client } = await releaseIntoHang();
+    cluster.home.takeOver();
+    await cluster.pass(SETTLED_MS);
+    assert.equal(await cluster.used(client), 0);
+  });
+});
+
 describe('a counter that is checked before its delivery', () => {
   it('can allow the missing units once more, and gets them afterwards', async () => {
     const { cluster, client } = await checkedBeforeDelivery(10);
