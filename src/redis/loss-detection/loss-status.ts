@@ -66,11 +66,11 @@ export function lossStatusOf(evidence: Evidence): LossStatus {
 export interface Loss {
   /** The time of the node from which writes may be missing. */
   readonly since: number;
-  /** The same time without mere suspicions. It is infinite if all watermarks were intact. */
+  /** The time from which writes count as lost. It is infinite if the loss is only suspected. */
   readonly provenSince: number;
 }
 
-/** Combines a status with an earlier loss. A watermark that has expired is not intact. */
+/** Combines a status with an earlier loss. An expired watermark (`since` is 0) is not intact. */
 export function lossOf(status: Exclude<LossStatus, { kind: 'unchanged' }>, earlier?: Loss): Loss {
   const isIntact = status.kind === 'unknown' && status.since > 0;
   const provenSince = isIntact ? Number.POSITIVE_INFINITY : status.since;

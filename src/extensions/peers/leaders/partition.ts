@@ -72,7 +72,7 @@ export class Partition {
   /** The last known term. It outlasts its leader, because it says where the counters are. */
   term: Term | undefined;
   /** The {@link createdAt} of the leader whose report has last set {@link term}. */
-  reportedCreatedAt = 0;
+  termCreatedAt = 0;
   copy: Copy | undefined;
   /**
    * When the partition began without current counters, in Unix milliseconds. Files that were saved

@@ -5,6 +5,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Policy } from '../../../../src/algorithms/policy.ts';
+import { DAY_MS } from '../../../../src/base/units.ts';
 import { RECOVERY_MS } from '../../../../src/redis/recovery-timing.ts';
 import type { Check } from '../../../../src/sharing/strategy.ts';
 import { SETTLED_MS, VirtualCluster } from '../virtual-cluster.ts';
@@ -193,6 +194,28 @@ describe('after a loss of data', () => {
     const { cluster, client } = await afterLoss(5_500, 1);
     await cluster.pass(RECOVERY_MS / 2);
     assert.equal(await cluster.used(client), 80);
+  });
+
+  it('a restore does not overtake a refund that is held back', async () => {
+    const cluster = await VirtualCluster.start(2);
+    const client = cluster.client({ algorithm: 'fixed-window', limit: LIMIT, windowMs: DAY_MS });
+    const reserving = { ...client, cost: 30 };
+    await cluster.decide(1, { ...client, cost: 20 });
+    const [first, second] = [
+      await cluster.decide(0, reserving),
+      await cluster.decide(0, reserving),
+    ];
+
+    cluster.home.replyMs = 2_000;
+    cluster.instance(0).settle(reserving, first, 1);
+    await cluster.pass(500);
+    cluster.home.replyMs = 1;
+    cluster.instance(0).settle(reserving, second, 1);
+    cluster.home.data.delete(':c:');
+    await cluster.decide(0, client);
+
+    await cluster.pass(SETTLED_MS);
+    assert.equal(await cluster.used(client), 20 + 1 + 1 + 1);
   });
 
   it('a denial does not replace the count that is still to be restored', async () => {
