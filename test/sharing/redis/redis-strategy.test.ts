@@ -236,10 +236,9 @@ describe('keys in Redis', () => {
         }
         const leftMs = Number(await redis.cli('PTTL', redisKey(c.counter)));
         const resetMs = decisions[0]?.resetMs ?? Number.NaN;
-        assert.ok(
-          leftMs + performance.now() - since >= resetMs,
-          `${policy.algorithm}: ${leftMs} of ${resetMs} ms`,
-        );
+        // Redis counts whole milliseconds, so one can pass for it in less than a millisecond.
+        const passedMs = Math.ceil(performance.now() - since);
+        assert.ok(leftMs + passedMs >= resetMs, `${policy.algorithm}: ${leftMs} of ${resetMs} ms`);
         assert.ok(leftMs <= 4 * periodMs, `${policy.algorithm}: ${leftMs} ms`);
       }
     }
