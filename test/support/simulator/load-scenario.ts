@@ -79,6 +79,8 @@ const SCALE = 10;
 const PLANNED_UTILIZATION = 0.5;
 /** In an overload, the requests would take twice the time that Redis has. */
 const OVERLOAD_UTILIZATION = 2;
+/** One of three primaries gets a third of the requests, and a few more by chance. */
+const MAX_SHARE_OF_ONE_PRIMARY = 0.5;
 const RARE_KEYS = 60_000;
 const START_MS = 1_000;
 const PROMISED_MS = 5_000;
@@ -168,6 +170,12 @@ export function checkLoad(history: History, played: PlayedHistory): readonly str
   const faultEnd = fault.at + ('ms' in fault ? fault.ms : 0);
   const lateMs = Math.round((fallbacks.at(-1)?.sentAt ?? 0) - faultEnd);
   if (lateMs > PROMISED_MS) violations.push(`onFailure still decides ${lateMs} ms after the fault`);
+
+  if (history.nodes > 1 && 'node' in fault) {
+    const sent = played.requests.filter(({ sentAt }) => sentAt >= fault.at && sentAt < faultEnd);
+    const share = sent.filter(isFallback).length / sent.length;
+    if (share > MAX_SHARE_OF_ONE_PRIMARY) violations.push('a fault spreads to healthy primaries');
+  }
   return violations;
 }
 

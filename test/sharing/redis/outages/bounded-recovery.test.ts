@@ -103,6 +103,30 @@ describe('after an outage, a fleet', () => {
     assert.ok(views.every(({ remaining }) => remaining === LIMIT - 1));
   });
 
+  it('sends a ban before counters that are nearly full', async () => {
+    const cluster = await VirtualCluster.start();
+    const ban = cluster.client({ ...RATE, limit: 1 });
+    const others = newClients(cluster, 1_000).map((other) => ({ ...other, cost: 29 }));
+    await beginOutage(cluster);
+    await requestAll(cluster, [0], [...others, ban]);
+    await returnSlowly(cluster);
+
+    assert.equal(await cluster.used(ban), 1);
+    assert.ok(restoredKeys(cluster).length < others.length);
+  });
+
+  it('lets an instance that stops send whole rounds without pauses', async () => {
+    const cluster = await VirtualCluster.start(24);
+    const clients = newClients(cluster, 500);
+    await beginOutage(cluster);
+    await requestAll(cluster, [0], clients);
+    await returnSlowly(cluster);
+
+    cluster.home.replyMs = 10;
+    await cluster.finish(cluster.instance(0).close());
+    assert.equal(new Set(restoredKeys(cluster)).size, clients.length);
+  });
+
   it('sends no release for a permit that Redis never got', async () => {
     const cluster = await VirtualCluster.start();
     const client = cluster.client({ algorithm: 'concurrency', limit: 30, permitTtlMs: 30_000 });
