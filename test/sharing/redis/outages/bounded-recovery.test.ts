@@ -49,7 +49,7 @@ function restoredKeys({ home }: VirtualCluster): readonly string[] {
 
 /**
  * Plays an outage of three instances, in which the first instance gets these requests of a client.
- * So many fuller counters are waiting afterwards that the client is checked before its delivery.
+ * Afterwards, 1,000 fuller counters are waiting, so the client is checked before its delivery.
  */
 async function checkedBeforeDelivery(requests: number) {
   const cluster = await VirtualCluster.start();
