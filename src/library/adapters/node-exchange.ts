@@ -1,6 +1,9 @@
 /** Describes the requests of frameworks that are built on `node:http`, for `RequestLimiter`. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { Http2Stream } from 'node:http2';
+import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
+import { onClose } from '../../base/network/on-close.ts';
 import { peerAddressOf } from '../peer-address.ts';
 import type { AdaptedExchange } from '../request-limiter.ts';
 
@@ -10,7 +13,7 @@ interface NodeRequest extends IncomingMessage {
   /** Whether Node.js has handed the connection to a listener for `upgrade`, such as `ws`. */
   readonly upgrade?: boolean;
   /** Only requests of `node:http2` have a stream. */
-  readonly stream?: { readonly endAfterHeaders: boolean };
+  readonly stream?: Http2Stream;
 }
 
 /** Describes a request of `node:http` and its future response. */
@@ -48,12 +51,32 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
 }
 
 /**
- * Settles when the response has been sent, or the client has left. A WebSocket lasts as long as its
- * connection, because frameworks give it a placeholder response that may never end.
+ * Settles when the response has been sent, or the client has left. Permits, refunds and entries in
+ * queues depend on it, so it must also settle if a client keeps the response from emitting events.
  */
-function endOf({ upgrade, socket }: NodeRequest, response: ServerResponse): Promise<void> {
-  if (!upgrade) return finished(response);
-  return Promise.race([finished(response), finished(socket)]);
+function endOf(request: NodeRequest, response: ServerResponse): Promise<void> {
+  const { upgrade, socket, stream, httpVersionMajor } = request;
+  // The client has left while earlier middleware ran.
+  if (socket.destroyed) return Promise.resolve();
+
+  // A WebSocket lasts as long as its connection. Its placeholder response may never end.
+  if (upgrade) return Promise.race([finished(response), finished(socket)]);
+
+  // Over HTTP/2, the response to HEAD does not report that the client has canceled the stream.
+  // The version is checked because an application may have its own property `stream`.
+  const isHttp2 = httpVersionMajor === 2 && stream !== undefined;
+  if (isHttp2) return new Promise((resolve) => stream.once('close', resolve));
+
+  const isPipelined = response.socket === null;
+  return isPipelined ? endOfPipelined(response, socket) : finished(response);
+}
+
+/** Settles when a response that waits behind another response is sent, or its connection closes. */
+function endOfPipelined(response: ServerResponse, socket: Socket): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const removeCallback = onClose(socket, resolve);
+    finished(response).finally(removeCallback).then(resolve, reject);
+  });
 }
 
 /** Over HTTP/2, a body needs neither Content-Length nor Transfer-Encoding. */
