@@ -121,6 +121,17 @@ test('the connections of a client share its limit on pipelined requests', async 
   await first.until((text) => countResponses(text) === 21 + 32);
 });
 
+test('pipelined requests no longer count after CONNECT has ended their connection', async (t) => {
+  await using admin = await startAdminOnly();
+  const first = await RawClient.open(t, admin.port);
+  first.send(`${PROBE.repeat(20)}CONNECT localhost:80 HTTP/1.1\r\nHost: localhost\r\n\r\n`);
+  await first.closed();
+
+  const second = await RawClient.open(t, admin.port);
+  second.send(PROBE.repeat(32));
+  await second.until((text) => countResponses(text) === 32);
+});
+
 test('an HTTP/1.1 request without a Host header gets a 400', async (t) => {
   await using admin = await startAdminOnly();
   const client = await RawClient.open(t, admin.port);
