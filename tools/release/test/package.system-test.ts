@@ -52,6 +52,44 @@ const { createLimiter } = require('sluice-gateway');
 })();
 `;
 
+/**
+ * A client pipelines requests behind one that never ends, and leaves. Prints the status that a
+ * visitor gets before and after that. Old versions of Node.js never close the queued responses.
+ */
+const PIPELINING = `
+const { once } = require('node:events');
+const { createServer } = require('node:http');
+const { connect } = require('node:net');
+const { createLimiter } = require('sluice-gateway');
+
+const PERMITS = 32;
+const limit = createLimiter({ key: 'global', algorithm: 'concurrency', max: PERMITS }).express();
+let handled = 0;
+const server = createServer((request, response) => {
+  if (request.url === '/endless') return;
+  limit(request, response, () => {
+    response.end();
+    if (++handled === PERMITS) server.emit('full', request.socket);
+  });
+});
+
+server.listen(0, '127.0.0.1', async () => {
+  const { port } = server.address();
+  const visit = async () => (await fetch('http://127.0.0.1:' + port)).status;
+  const get = (path) => 'GET ' + path + ' HTTP/1.1\\r\\nHost: a\\r\\n\\r\\n';
+
+  const client = connect(port, '127.0.0.1');
+  client.write(get('/endless') + get('/').repeat(PERMITS));
+  const [connection] = await once(server, 'full');
+  const before = await visit();
+
+  client.end();
+  await once(connection, 'close');
+  console.log(before, await visit());
+  server.close().closeAllConnections();
+});
+`;
+
 const JEST_TEST = `
 const { createLimiter } = require('sluice-gateway');
 
@@ -106,6 +144,7 @@ describe('the npm package', { concurrency: 3 }, () => {
       installPackage(),
     ]);
     writeFileSync(join(app, 'app.cjs'), APPLICATION);
+    writeFileSync(join(app, 'pipelining.cjs'), PIPELINING);
     writeFileSync(join(app, 'limiter.test.js'), JEST_TEST);
   });
   after(async () => {
@@ -201,6 +240,12 @@ describe('the npm package', { concurrency: 3 }, () => {
 
     it(`limits calls of an application on Node.js ${release}`, () =>
       runApplication(join(app, 'app.cjs'), release, release));
+
+    it(`releases the permits of pipelined requests on Node.js ${release}`, async () => {
+      const program = [node(release), join(app, 'pipelining.cjs')];
+      const result = await runSluice([], { program, cwd: app });
+      assert.deepEqual(result, { code: 0, stdout: '429 200\n', stderr: '' });
+    });
   }
 
   it('runs from a checkout on the oldest Node.js that a checkout accepts', async () => {
