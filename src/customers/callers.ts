@@ -17,6 +17,11 @@ import type { Records } from './records/records.ts';
 export interface Caller extends Identity {
   readonly customer: Customer | undefined;
   /**
+   * The ID of the record in `customer`. It cannot be found again when a store has decided, because
+   * a request forgets its header if the client leaves before that.
+   */
+  readonly customerId: string | undefined;
+  /**
    * Whether the caller has a JWT although no signing key has ever been loaded. `onFailure` then
    * decides for the limits that need the JWT.
    */
@@ -51,6 +56,7 @@ export type CallerRefusal =
 export const ANONYMOUS: Caller = {
   claims: undefined,
   customer: undefined,
+  customerId: undefined,
   isUnverified: false,
   isExempt: false,
   refusal: undefined,
@@ -79,6 +85,12 @@ export interface CallersDeps {
   /** Reads JWTs. It is absent if the configuration has no `jwt`. */
   readonly tokens?: Pick<JwtVerifier, 'read'> | undefined;
   readonly missingClaims?: MissingClaimLog | undefined;
+}
+
+/** The record of a customer, and the ID under which it is stored. */
+interface FoundCustomer {
+  readonly id: string;
+  readonly record: Customer;
 }
 
 /** Identifies the senders of requests. */
@@ -206,28 +218,32 @@ export class Callers {
 
     const isUnverified = token === 'unavailable';
     const hasRecords = this.#deps.records.size > 0;
-    const customer = hasRecords ? this.#findCustomer(request, { claims }) : undefined;
+    const found = hasRecords ? this.#findCustomer(request, { claims }) : undefined;
+    const customer = found?.record;
+    const customerId = found?.id;
 
     const identity = { claims, customer };
     const { blocked, exempt } = this.#readers;
     const files = this.#hasFiles ? request.addressFiles : undefined;
     if (files?.blockingFile(request.clientIp, request.receivedIp) !== undefined) {
-      return { claims, customer, isUnverified, isExempt: false, refusal: { kind: 'blocked' } };
+      const refusal: CallerRefusal = { kind: 'blocked' };
+      return { claims, customer, customerId, isUnverified, isExempt: false, refusal };
     }
     if (this.#isListed('block', blocked, request, identity)) {
       const refusal = this.#refusalOfBlocked(request, identity);
-      return { claims, customer, isUnverified, isExempt: false, refusal };
+      return { claims, customer, customerId, isUnverified, isExempt: false, refusal };
     }
 
     const isExempt =
       files?.isExempt(request.clientIp) || this.#isListed('exemption', exempt, request, identity);
     if (token === 'abandoned') {
-      return { claims, customer, isUnverified, isExempt, refusal: { kind: 'abandoned' } };
+      const refusal: CallerRefusal = { kind: 'abandoned' };
+      return { claims, customer, customerId, isUnverified, isExempt, refusal };
     }
 
     const isStranger = needs.requiresCustomer && customer === undefined;
     const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
-    const caller = { claims, customer, isUnverified, isExempt, refusal };
+    const caller = { claims, customer, customerId, isUnverified, isExempt, refusal };
     if (request.method !== 'OPTIONS') return caller;
     return { ...caller, hasKeyInOptions: this.#hasCustomerHeader(request) };
   }
@@ -281,18 +297,12 @@ export class Callers {
   }
 
   /** Returns the first record of a customer that one of the request's IDs has. */
-  #findCustomer(request: LimitedRequest, identity: Identity): Customer | undefined {
-    for (const client of this.#customer(request, identity)) {
-      const customer = this.#deps.records.ofClient('customer', client);
-      if (customer !== undefined) return customer;
+  #findCustomer(request: LimitedRequest, identity: Identity): FoundCustomer | undefined {
+    for (const id of this.#customer(request, identity)) {
+      const record = this.#deps.records.ofClient('customer', id);
+      if (record !== undefined) return { id, record };
     }
     return undefined;
-  }
-
-  /** Returns the ID of the record of a customer whom {@link find} has identified. */
-  customerIdOf(request: LimitedRequest, caller: Caller): string | undefined {
-    const { records } = this.#deps;
-    return this.#customer(request, caller).find((id) => records.ofClient('customer', id));
   }
 
   /** Returns whether the configuration or a record has the client of a request in this list. */

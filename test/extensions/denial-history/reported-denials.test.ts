@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { SearchMatch, SearchResult } from '../../../src/admin/search/search-schema.ts';
 import { request } from '../../support/clients/http.ts';
+import { RawClient } from '../../support/clients/raw-http.ts';
+import { metric } from '../../support/instances/metrics.ts';
 import { startShop } from '../../support/instances/shop.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -136,4 +138,59 @@ describe('the denials of a customer', { concurrency: true }, () => {
     assert.equal(denials, undefined);
     assert.match(String(denialsUnknown), /only with Redis/);
   });
+});
+
+it('denials are recorded unchanged if their clients leave while Redis decides', async (t) => {
+  await using redis = await startRedis();
+  const limit = { key: 'ip', rate: '1/1h' };
+  const otherwise = { respond: { status: 202 } };
+  const config = {
+    redis: { url: redis.url, timeout: PATIENCE },
+    customers: `${BY_KEY}|ip`,
+    trustedProxies: ['127.0.0.1'],
+    limits: { plain: limit, premium: limit, other: limit },
+    routes: [
+      { match: { path: '/plain' }, respond: {}, limits: ['plain'] },
+      { respond: {}, limits: [{ limit: 'premium', otherwise }, 'other'] },
+    ],
+  };
+  // The reader uses up the quotas, so that the other instance cannot deny without Redis.
+  await using reader = await startShop(config);
+  await using instance = await startShop(config);
+  const customers = { [KEY]: { label: 'Acme' }, 'ip=203.0.113.7': { label: 'Office' } };
+  assert.equal((await instance.admin('PUT', '/v1/customers', { customers })).status, 200);
+
+  const ofOffice = { 'x-forwarded-for': '203.0.113.7' };
+  const ofAcme = { ...ofOffice, 'x-api-key': KEY };
+  const cors = { origin: 'https://a.example', 'access-control-request-method': 'PUT' };
+  const requests = [
+    { method: 'GET', path: '/plain', headers: ofAcme, quota: 1 },
+    { method: 'GET', path: '/premium', headers: ofAcme, quota: 1 },
+    { method: 'OPTIONS', path: '/premium', headers: { ...ofOffice, ...cors }, quota: 10 },
+  ];
+  for (const { quota, ...sent } of requests) {
+    for (let i = 0; i < quota; i++) {
+      assert.equal((await request({ port: reader.app.port, ...sent })).status, 200);
+    }
+  }
+
+  const reaches = async (pattern: RegExp): Promise<boolean> =>
+    (await metric(instance.app.adminUrl, pattern)) === requests.length;
+  redis.freeze();
+  for (const { method, path, headers } of requests) {
+    const fields = Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`);
+    const client = await RawClient.open(t, instance.app.port);
+    client.socket.end(`${method} ${path} HTTP/1.1\r\nHost: a\r\n${fields.join('')}\r\n`);
+  }
+  await eventually('the clients have left', () => reaches(/^sluice_requests_total/));
+  redis.thaw();
+  await eventually('Redis has decided', () => reaches(/^sluice_decisions_total.*(plain|premium)/));
+  await instance.app.stop();
+
+  const denialsOf = (text: string) => find(reader, { text }).then(countsOf);
+  await eventually('the history', async () => 'premium' in (await denialsOf('Office')));
+  // A preflight takes no alternative route, so both limits have denied it.
+  assert.deepEqual(await denialsOf('Office'), { premium: 1, other: 1 });
+  await eventually('the history', async () => 'premium' in (await denialsOf('Acme')));
+  assert.deepEqual(await denialsOf('Acme'), { plain: 1, premium: 1 });
 });
