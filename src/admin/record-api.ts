@@ -102,7 +102,6 @@ export function routeOptions<T extends object>(
   return {
     config: { access: 'page' as const, scopes },
     bodyLimit: IMPORT_BYTES,
-    ...(!('querystring' in input) && { preHandler: refuseDryRun }),
     schema: {
       tags: ['records'],
       operationId: operation.replace(/ ./, (space) => space.slice(1).toUpperCase()),
@@ -111,14 +110,6 @@ export function routeOptions<T extends object>(
       ...input,
     },
   };
-}
-
-/** Other unknown parameters are ignored, but this one would make a real change look like a test. */
-async function refuseDryRun({ query }: { readonly query: unknown }): Promise<void> {
-  if (typeof query !== 'object' || query === null || !('dryRun' in query)) return;
-
-  const detail = 'nothing was changed, because only the PUT of a block supports dryRun';
-  throw new ProblemError({ status: 400, detail, hint: 'remove the parameter' });
 }
 
 /** Returns the schemas of the successful response and of the usual errors. */

@@ -240,7 +240,7 @@ describe('a dry run', () => {
         `${path}?dryRun=true`,
         method === 'PUT' ? {} : undefined,
       );
-      assert.match(problemOf(reply).detail, /only the PUT of a block supports dryRun/);
+      assert.match(problemOf(reply).detail, /unknown query parameter "dryRun"/);
     }
     assert.deepEqual([await shop.statusOf('secret'), await shop.statusOf('other')], [200, 401]);
   });

@@ -1,0 +1,65 @@
+/** A route that changes something refuses query parameters that it does not know. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { OpenApi } from '../support/instances/admin-server.ts';
+import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
+
+const KEY = '/v1/limits/api/keys/alice';
+
+describe('an unknown query parameter', () => {
+  it('is refused by every route whose method is not GET, as OpenAPI describes', async () => {
+    await using running = await startAdminOnly();
+    const document = (await running.call({ path: '/openapi.json' })).json() as OpenApi;
+
+    for (const [template, operations] of Object.entries(document.paths)) {
+      for (const [name, { responses }] of Object.entries(operations)) {
+        if (name === 'get') continue;
+
+        const method = name.toUpperCase();
+        const path = `${template.replace(/\{\w+\}/g, 'a')}?pretend=true`;
+        const reply = await running.call({ method, path });
+        assert.equal(reply.status, 400, `${method} ${path}`);
+        assert.match(problemOf(reply).detail, /unknown query parameter "pretend"/);
+        assert.ok(responses['400'], `${method} ${path}`);
+      }
+    }
+  });
+
+  it('neither resets a key nor ends its ban, unlike a known parameter', async () => {
+    const changes: string[] = [];
+    const change = (name: string) => async () => changes.push(name) > 0;
+    await using running = await startAdminOnly({
+      keys: { reset: change('reset'), endBan: change('endBan') },
+    });
+
+    for (const path of [KEY, `${KEY}/ban`]) {
+      for (const query of ['dryRun=true', 'exact=true&dryRun', 'constructor=1', '__proto__=1']) {
+        const reply = await running.call({ method: 'DELETE', path: `${path}?${query}` });
+        assert.equal(reply.status, 400, query);
+        assert.equal(problemOf(reply).hint, 'remove it; this route accepts only exact');
+      }
+    }
+    assert.deepEqual(changes, []);
+
+    for (const path of [`${KEY}?exact=true`, `${KEY}?`, `${KEY}/ban?exact=false&`]) {
+      assert.equal((await running.call({ method: 'DELETE', path })).status, 200, path);
+    }
+    assert.deepEqual(changes, ['reset', 'reset', 'endBan']);
+  });
+
+  it('does not hide a missing token, an unknown path or a wrong method', async () => {
+    await using guarded = await startAdminOnly({ token: 'a-token-of-16-characters' });
+    assert.equal((await guarded.call({ method: 'DELETE', path: `${KEY}?a=1` })).status, 401);
+
+    await using running = await startAdminOnly();
+    assert.equal((await running.call({ method: 'DELETE', path: '/v2?a=1' })).status, 404);
+    assert.equal((await running.call({ method: 'PUT', path: `${KEY}?a=1` })).status, 405);
+  });
+
+  it('is ignored by GET, because probes and scrapers add their own', async () => {
+    await using running = await startAdminOnly();
+    for (const path of ['/healthz', '/metrics', '/v1/limits']) {
+      assert.equal((await running.call({ path: `${path}?a=1` })).status, 200, path);
+    }
+  });
+});
