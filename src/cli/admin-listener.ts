@@ -1,5 +1,5 @@
 /** Finds the admin listener for a command, by the flag `--admin` or by its default. */
-import { isWildcard, readAddress } from '../config/addresses.ts';
+import { isWildcard, parseHttpUrl, readAddress } from '../config/addresses.ts';
 import type { Address } from '../config/config.ts';
 import { usageError } from './program.ts';
 
@@ -46,8 +46,8 @@ export function listenerAt({ host, port }: Address): AdminListener {
 
 /** Ignores a fragment, so that the URL of any view of the dashboard works. */
 function parseUrl(text: string): AdminListener {
-  const url = URL.parse(text);
-  if (url === null || !['http:', 'https:'].includes(url.protocol) || url.port === '0') {
+  const url = parseHttpUrl(text);
+  if (url === undefined || url.port === '0') {
     throw usageError(`--admin: this is not a valid http or https URL (${FORMAT_HINT})`);
   }
   if (url.username !== '' || url.password !== '' || url.search !== '') {

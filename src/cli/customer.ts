@@ -195,7 +195,7 @@ function parseField(field: keyof Customer, text: string): string | number {
   if (field !== 'firstDay') return text;
 
   const day = Number(text);
-  if (Number.isInteger(day) && day >= 1 && day <= LAST_DAY_OF_MONTH) return day;
+  if (/^\d+$/.test(text) && day >= 1 && day <= LAST_DAY_OF_MONTH) return day;
   throw usageError(`--first-day: use a whole number from 1 to ${LAST_DAY_OF_MONTH}`);
 }
 

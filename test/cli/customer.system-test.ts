@@ -114,6 +114,7 @@ describe('sluice customer', () => {
       [['set', KEY], 2, /nothing to change/],
       [['set', KEY, '--plan', ''], 2, /--clear plan/],
       [['set', KEY, '--expires', 'tomorrow'], 2, /--expires: use a date/],
+      [['set', KEY, '--first-day', '0x10'], 2, /--first-day: use a whole number/],
     ] as const) {
       const { code, stdout, stderr } = await shop.run(...args);
       assert.equal(code, exitCode, stderr);

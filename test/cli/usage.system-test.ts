@@ -245,6 +245,7 @@ describe('a usage error does not repeat an API key', () => {
     [['status', `--token=${key}`], /unknown option/],
     [['quota', 'ACME', '--admin', key], /the address is invalid/],
     [['status', '--admin', `https://oncall:${key}@sluice.test`], /SLUICE_ADMIN_TOKEN/],
+    [['status', '--admin', 'http://0177.0.0.1:1'], /not a valid http or https URL/],
     [['quota', 'Bearer', key], /too many arguments \(quote a label or a key that has spaces\)/],
     [['quota', `-${key}`], /unknown option \(write -- before a key that starts with -\)/],
     [['explain', url, '-H', 'x-api-key:', key], /too many arguments \(quote each header/],

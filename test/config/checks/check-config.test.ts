@@ -178,7 +178,6 @@ test('a route to an open admin listener is reported under each spelling of its a
     '127.0.0.1',
     'localhost',
     'admin.localhost',
-    '127.1',
     '0.0.0.0',
     '[::ffff:127.0.0.1]',
   ]) {
@@ -189,4 +188,8 @@ test('a route to an open admin listener is reported under each spelling of its a
   ]);
   assert.deepEqual(warningsOf({}, 'http://10.0.0.1:9088'), []);
   assert.deepEqual(warningsOf({ token: 'a-token-long-enough' }, 'http://127.0.0.1:9088'), []);
+
+  // An abbreviated address is an error, and not only a warning.
+  const abbreviated = SMALL.replace(/http:[^\]\s]+/, 'http://127.1:9088');
+  assert.match(String(codesOf(abbreviated)), /bad-server/);
 });

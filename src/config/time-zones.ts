@@ -1,0 +1,51 @@
+/**
+ * Validates the name of a time zone. `Intl` alone accepts too much: it reads `BST` as the time of
+ * Bangladesh, and `EST` as the time of Panama, which has no daylight saving time.
+ */
+import type { ParseResult } from './addresses.ts';
+
+const HINT = 'use a name such as Europe/Berlin or UTC';
+
+/** Matches `BST` and `CEST`, but not the short names of zones, such as `Cuba` and `Japan`. */
+const ABBREVIATION = /^(?!UTC$|GMT$)(?:[A-Z]{2,3}|[A-Z]{2}[SD]T)$/;
+
+/** The zones that people usually mean by an abbreviation. */
+const USUAL_MEANINGS: readonly (readonly [abbreviation: RegExp, zone: string])[] = [
+  [/^BST$/, 'Europe/London'],
+  [/^WES?T$/, 'Europe/Lisbon'],
+  [/^EES?T$/, 'Europe/Athens'],
+  [/^IST$/, 'Asia/Kolkata'],
+  [/^JST$/, 'Asia/Tokyo'],
+  [/^AE[SD]?T$/, 'Australia/Sydney'],
+  [/^E[SD]?T$/, 'America/New_York'],
+  [/^C[SD]?T$/, 'America/Chicago'],
+  [/^M[SD]?T$/, 'America/Denver'],
+  [/^P[SD]?T$/, 'America/Los_Angeles'],
+];
+
+/** Calendar windows rely on offsets that are multiples of 15 minutes, and below 15 hours. */
+const REAL_OFFSET = /^[+-](?:0\d|1[0-4]):(?:00|15|30|45)$/;
+
+/** Reads a name of the IANA database, or an offset such as `+01:00`. Errors call it `shown`. */
+export function readTimeZone(name: string, shown: string): ParseResult<string> {
+  const upperCase = name.toUpperCase();
+  if (ABBREVIATION.test(upperCase)) {
+    const meaning = USUAL_MEANINGS.find(([abbreviation]) => abbreviation.test(upperCase));
+    const message = `${shown} is an abbreviation, which can stand for several time zones`;
+    const hint = meaning === undefined ? HINT : `use a name such as ${meaning[1]}`;
+    return { error: { code: 'bad-text', message, hint } };
+  }
+
+  if (isTimeZone(name)) return { value: name };
+  return { error: { code: 'bad-text', message: `${shown} is not a time zone`, hint: HINT } };
+}
+
+function isTimeZone(name: string): boolean {
+  try {
+    const { timeZone } = new Intl.DateTimeFormat('en', { timeZone: name }).resolvedOptions();
+    const isOffset = /^[+-]/.test(timeZone);
+    return !isOffset || REAL_OFFSET.test(timeZone);
+  } catch {
+    return false;
+  }
+}

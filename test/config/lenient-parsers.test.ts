@@ -1,0 +1,71 @@
+/** Values that `Intl` or `URL` would accept with a meaning that their author did not intend. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { withHint } from '../../src/config/config-errors.ts';
+import type { ValueType } from '../../src/config/value-types.ts';
+import { readValue } from '../../src/config/value-types.ts';
+
+/** Returns the error with its hint, or an empty string if the value is valid. */
+function errorOf(type: ValueType, value: string): string {
+  const reading = readValue(type, { value, shown: `"${value}"`, fromEnv: false }, {});
+  return 'error' in reading ? withHint(reading.error.message, reading.error.hint) : '';
+}
+
+describe('a time zone', () => {
+  it('must not be an abbreviation, and the error names a zone to write instead', () => {
+    for (const [abbreviation, zone] of [
+      ['BST', 'Europe/London'],
+      ['bst', 'Europe/London'],
+      ['IST', 'Asia/Kolkata'],
+      ['EST', 'America/New_York'],
+      ['PDT', 'America/Los_Angeles'],
+      ['CEST', 'Europe/Berlin'],
+      ['ART', 'Europe/Berlin'],
+      ['NZ', 'Europe/Berlin'],
+    ] as const) {
+      const error = errorOf('timeZone', abbreviation);
+      assert.match(error, /is an abbreviation/, abbreviation);
+      assert.ok(error.includes(zone), error);
+    }
+  });
+
+  it('must not be an offset that no place has', () => {
+    for (const offset of ['+01:07', '-0001', '+23:00']) {
+      assert.match(errorOf('timeZone', offset), /is not a time zone/, offset);
+    }
+  });
+
+  it('can be any name of a place, UTC, GMT or a real offset', () => {
+    const others = 'UTC utc GMT Etc/GMT+5 Asia/Kolkata Japan Cuba Iran US/Eastern +05:45 -08:00';
+    for (const zone of [...others.split(' '), 'Europe/Berlin', 'EST5EDT']) {
+      assert.equal(errorOf('timeZone', zone), '');
+    }
+  });
+});
+
+describe('the IPv4 address in a URL', () => {
+  const schemes = [
+    ['server', 'http'],
+    ['etcdUrl', 'http'],
+    ['collector', 'http'],
+    ['url', 'https'],
+    ['location', 'https'],
+    ['redisUrl', 'redis'],
+  ] as const;
+
+  it('must have four decimal parts, because 010.0.0.1 would mean 8.0.0.1', () => {
+    for (const [type, scheme] of schemes) {
+      for (const host of ['010.0.0.1', '192.168.1:8080', '3000']) {
+        assert.notEqual(errorOf(type, `${scheme}://${host}`), '', `${type} ${host}`);
+      }
+    }
+  });
+
+  it('is not confused with other hosts', () => {
+    for (const [type, scheme] of schemes) {
+      for (const host of ['10.0.0.1', '10.0.0.1:80', '[::FFFF:10.0.0.1]', '010.Example', '3com']) {
+        assert.equal(errorOf(type, `${scheme}://${host}`), '', `${type} ${host}`);
+      }
+    }
+  });
+});
