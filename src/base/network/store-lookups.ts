@@ -3,6 +3,7 @@ import type { LookupAddress, LookupOptions } from 'node:dns';
 import dns from 'node:dns/promises';
 import type { LookupFunction } from 'node:net';
 import type { Clock } from '../clock.ts';
+import { AddressOrder } from './address-order.ts';
 import { answerLookup } from './answer-lookup.ts';
 
 /** A late answer outlasts the pause before the next attempt, and attempts at other nodes. */
@@ -15,6 +16,7 @@ const MAX_LOOKUPS_PER_NAME = 2;
 /** An attempt to connect that needs the addresses of a name. */
 interface ConnectAttempt {
   readonly isWaiting: () => boolean;
+  readonly order: AddressOrder;
   readonly options: LookupOptions;
   readonly callback: Parameters<LookupFunction>[2];
 }
@@ -38,6 +40,7 @@ export class StoreLookups {
   readonly #clock: Clock;
   readonly #searches = new Map<string, NameSearch>();
   readonly #lateAnswers = new Map<string, readonly LookupAddress[]>();
+  readonly #orders = new Map<string, AddressOrder>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -46,19 +49,32 @@ export class StoreLookups {
   /**
    * Returns the `lookup` option for one socket.
    *
+   * @param server identifies the name and the port for {@link orderOf}
    * @param isWaiting returns false once the attempt has been given up
    */
-  forAttempt(isWaiting: () => boolean): LookupFunction {
+  forAttempt(server: string, isWaiting: () => boolean): LookupFunction {
     // The caller first has to get its socket, and to listen for errors.
-    return (name, options, callback) =>
-      queueMicrotask(() => this.#serve(name, { isWaiting, options, callback }));
+    return (name, options, callback) => {
+      const order = this.orderOf(server);
+      queueMicrotask(() => this.#serve(name, { isWaiting, order, options, callback }));
+    };
+  }
+
+  /**
+   * Returns the order of the addresses of a name. Skip an address only if any server behind the
+   * name will do. That is not true of `redis.url`, because another server has other counters.
+   */
+  orderOf(server: string): AddressOrder {
+    const order = this.#orders.get(server) ?? new AddressOrder();
+    this.#orders.set(server, order);
+    return order;
   }
 
   #serve(name: string, attempt: ConnectAttempt): void {
     const late = this.#lateAnswers.get(name);
     if (late !== undefined) {
       this.#forgetAfter(KEEP_USED_MS, name, late);
-      answerLookup(late, attempt.options, attempt.callback);
+      answerLookup(attempt.order.sort(late), attempt.options, attempt.callback);
       return;
     }
 
@@ -88,7 +104,9 @@ export class StoreLookups {
       this.#lateAnswers.set(name, addresses);
       this.#forgetAfter(waiting.length > 0 ? KEEP_USED_MS : KEEP_UNUSED_MS, name, addresses);
     }
-    for (const { options, callback } of waiting) answerLookup(addresses, options, callback);
+    for (const { order, options, callback } of waiting) {
+      answerLookup(order.sort(addresses), options, callback);
+    }
   }
 
   #onError(name: string, search: NameSearch, error: NodeJS.ErrnoException): void {

@@ -15,6 +15,7 @@
 import type { Timer } from '../../base/clock.ts';
 import { withDeadline } from '../../base/clock.ts';
 import { LogThrottle } from '../../base/log-throttle.ts';
+import { formatAddress } from '../../config/addresses.ts';
 import type { Address } from '../../config/config.ts';
 import type { RedisFailure } from '../redis-errors.ts';
 import { blameExpiredCertificate, failureOf, NO_REPLY } from '../redis-errors.ts';
@@ -179,7 +180,8 @@ export class SlotMapFinder {
     this.#callsSinceRefresh = 0;
     this.#isMapInDoubt = false;
     let failure: RedisFailure | undefined;
-    for (const source of [...this.#connectedSources(), ...this.#unconnectedSources()]) {
+    const sources = [...this.#connectedSources(), ...this.#unconnectedSources()];
+    for (const source of sources) {
       if (this.#isClosed) return;
       try {
         const ranges = await this.#askForRanges(source, this.#refreshTimeoutMs);
@@ -189,6 +191,7 @@ export class SlotMapFinder {
         return;
       } catch (error) {
         failure = this.#recordFailure(source.address, error) ?? failure;
+        if (this.#skipAddress(source)) sources.push(source);
         // A short timeout skips a frozen node soon, but a busy machine needs longer to connect.
         if (error === NO_REPLY)
           this.#refreshTimeoutMs = Math.min(2 * this.#refreshTimeoutMs, MAX_REFRESH_TIMEOUT_MS);
@@ -202,6 +205,17 @@ export class SlotMapFinder {
       this.#outage ??= Promise.withResolvers();
     }
     this.#failedRefreshes += 1;
+  }
+
+  /**
+   * A configured name can stand for all nodes, so its next socket starts with another IP address.
+   * Returns whether a refresh should try that address immediately.
+   */
+  #skipAddress({ address, socket }: MapSource): boolean {
+    if (socket !== undefined || !this.#configured.includes(address)) return false;
+
+    const order = this.#options.lookups.orderOf(formatAddress(address));
+    return order.skip() && order.hasUntriedAddress;
   }
 
   #recordFailure(address: Address, error: unknown): RedisFailure | undefined {
@@ -263,6 +277,7 @@ export class SlotMapFinder {
     } catch {
       // The failure of the primary is already reported, and the next cross-check asks another node.
     } finally {
+      this.#skipAddress({ address });
       this.#isCrossChecking = false;
     }
   }

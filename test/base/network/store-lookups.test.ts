@@ -23,7 +23,7 @@ function setUp(t: TestContext) {
 
   const attempt = async (state: 'waits' | 'times out'): Promise<unknown[]> => {
     const results: unknown[] = [];
-    const lookup = lookups.forAttempt(() => state === 'waits');
+    const lookup = lookups.forAttempt('redis.test:6379', () => state === 'waits');
     lookup('redis.test', {}, (error, address) => results.push(error ?? address));
     await setImmediate();
     return results;

@@ -20,8 +20,8 @@ export interface Relay extends AsyncDisposable {
   switchTo(port: number): void;
 }
 
-/** Relays from a free port of `host` to `port` of 127.0.0.1. */
-export async function startRelay(port: number, host = '127.0.0.1'): Promise<Relay> {
+/** Relays from `host` to `port` of 127.0.0.1. By default, the relay listens on a free port. */
+export async function startRelay(port: number, host = '127.0.0.1', ownPort = 0): Promise<Relay> {
   const sockets = new Set<Socket>();
   let targetPort = port;
   let interrupted = false;
@@ -49,7 +49,7 @@ export async function startRelay(port: number, host = '127.0.0.1'): Promise<Rela
   const reset = (): void => {
     for (const socket of sockets) socket.destroy();
   };
-  server.listen(0, host);
+  server.listen(ownPort, host);
   await once(server, 'listening');
   return {
     port: (server.address() as AddressInfo).port,

@@ -74,7 +74,8 @@ const MS_PER_SECOND = 1_000;
 /**
  * The calls that Sluice needs, through etcd's JSON API. Each may be executed twice without harm.
  * Therefore, a call whose connection or token has become invalid is sent again, to the next
- * endpoint. After a timeout, the next call uses the next endpoint.
+ * endpoint. After a timeout, the next call uses the next endpoint. If a name has an IP address that
+ * has not been tried yet, a call is also sent again after a timeout.
  *
  * All methods throw StoreError: SLUICE_STORE_TIMEOUT, _CONNECTION or _REPLY, with a message that
  * begins with `etcd: `.
@@ -168,9 +169,10 @@ export class EtcdClient {
       } catch (error) {
         const reason =
           error instanceof StoreError ? error : failure('SLUICE_STORE_CONNECTION', reasonOf(error));
-        if (reason.code !== 'SLUICE_STORE_REPLY' && session === this.#session) this.close();
+        const hasUntriedAddress = reason.code !== 'SLUICE_STORE_REPLY' && this.#leave(session);
         // etcd 3.5 closes the connection if the token is invalid (etcd#20332).
         if (reason.code === 'SLUICE_STORE_CONNECTION') this.#authToken = undefined;
+        if (hasUntriedAddress) continue;
         if (reason.code === 'SLUICE_STORE_CONNECTION' && attempts <= this.#access.endpoints.length)
           continue;
 
@@ -178,6 +180,19 @@ export class EtcdClient {
         throw this.#blameExpiredCertificate(reason);
       }
     }
+  }
+
+  /**
+   * Closes a session that has failed, unless it has been replaced. The name of an endpoint can
+   * stand for all members, so its next session starts with another IP address. Returns whether the
+   * name has an address that has not been tried yet.
+   */
+  #leave(session: Session): boolean {
+    if (session !== this.#session) return false;
+
+    this.close();
+    const order = this.#lookups.orderOf(session.endpoint);
+    return order.skip() && order.hasUntriedAddress;
   }
 
   /** A server that rejects an expired certificate often closes the connection without a reason. */
@@ -242,7 +257,7 @@ export class EtcdClient {
   ): Promise<Reply> {
     return new Promise((resolve, reject) => {
       const headers = token === undefined ? {} : { authorization: token };
-      const lookup = this.#lookups.forAttempt(() => !sent.destroyed);
+      const lookup = this.#lookups.forAttempt(endpoint, () => !sent.destroyed);
       const sent: ClientRequest = request(
         `${endpoint}/v3/${method}`,
         { method: 'POST', agent, headers, lookup },
