@@ -9,6 +9,8 @@ interface Server {
   readonly debianPackages: readonly string[];
   /** The formula of Homebrew, for the servers of `npm test` and the demo. */
   readonly formula?: string;
+  /** The programs that can serve, best first. The default is the name of the server. */
+  readonly programs?: readonly string[];
   /** Path of the file if it is not a program that is found by its name. */
   readonly file?: string;
 }
@@ -29,7 +31,11 @@ const SERVERS = {
   prometheus: { debianPackages: ['prometheus'], formula: 'prometheus' },
   promtool: { debianPackages: ['prometheus'], formula: 'prometheus' },
   etcd: { debianPackages: ['etcd-server'], formula: 'etcd' },
-  chromium: { debianPackages: ['chromium'] },
+  // The shell has no user interface, and so needs much less CPU time than the full browser.
+  chromium: {
+    debianPackages: ['chromium-headless-shell'],
+    programs: ['chromium-headless-shell', 'chromium'],
+  },
   etcdctl: { debianPackages: ['etcd-client'], formula: 'etcd' },
   nft: { debianPackages: ['nftables'] },
   ip: { debianPackages: ['iproute2'] },
@@ -251,12 +257,12 @@ const SEARCH = [
 
 /** The path of a server's program (or file); undefined if it is not installed. */
 export function findServer(name: ServerName): string | undefined {
-  const server: Server = SERVERS[name];
-  const candidates =
-    server.file === undefined ? SEARCH.map((folder) => join(folder, name)) : [server.file];
-  return candidates.find((path) =>
-    isUsable(path, server.file === undefined ? constants.X_OK : constants.R_OK),
-  );
+  const { file, programs = [name] }: Server = SERVERS[name];
+  if (file !== undefined) return isUsable(file, constants.R_OK) ? file : undefined;
+
+  return programs
+    .flatMap((program) => SEARCH.map((folder) => join(folder, program)))
+    .find((path) => isUsable(path, constants.X_OK));
 }
 
 /** Follows the name of a server in the reason for a skip. */
