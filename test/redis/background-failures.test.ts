@@ -32,7 +32,7 @@ function setUp() {
   const call = async (script: string, times: number, error?: Error): Promise<void> => {
     const runner = failures.watch(
       runnerOf(async () => {
-        if (error !== undefined) throw storeError(error, undefined);
+        if (error !== undefined) throw storeError(error, 'url', undefined);
       }),
     );
     for (let i = 0; i < times; i++) {

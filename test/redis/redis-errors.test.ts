@@ -25,18 +25,24 @@ for (const [error, kind] of [
   [reply('ERR something new'), 'other'],
 ] as const) {
   it(`classifies "${error.message}" as ${kind}, also from a sentinel`, () => {
-    assert.equal(storeError(error, undefined).kind, kind);
-    assert.equal(storeError(new NoSentinelError('', { cause: error }), undefined).kind, kind);
+    assert.equal(storeError(error, 'url', undefined).kind, kind);
+    assert.equal(
+      storeError(new NoSentinelError('', { cause: error }), 'sentinel', undefined).kind,
+      kind,
+    );
   });
 }
 
 it('classifies a connection that closes during the handshake', () => {
-  assert.equal(failureOf(closedInHandshake(DISCONNECTED, undefined))?.kind, 'connection-closed');
+  assert.equal(
+    failureOf(closedInHandshake(DISCONNECTED, undefined, 'url'), 'url')?.kind,
+    'connection-closed',
+  );
 });
 
 it('does not mistake a message of Sluice for a message of Redis', () => {
   const text = 'NOAUTH is only a word here';
-  assert.deepEqual(failureOf(new ExplainedError(text)), {
+  assert.deepEqual(failureOf(new ExplainedError(text), 'url'), {
     kind: 'other',
     text,
     isPermanent: false,
@@ -44,7 +50,7 @@ it('does not mistake a message of Sluice for a message of Redis', () => {
 });
 
 it('does not conclude from an earlier failure that a call was not executed', () => {
-  const error = storeError(DISCONNECTED, failureOf(reply('LOADING')));
+  const error = storeError(DISCONNECTED, 'url', failureOf(reply('LOADING'), 'url'));
   assert.equal(error.kind, 'loading');
   assert.equal(wasNotExecuted(error), false);
 });
@@ -54,18 +60,27 @@ it('explains that a server lacks the library struct, and keeps its error', () =>
     "ERR Error compiling script (new function): <string>:63: Script attempted to access nonexistent global variable 'struct'",
     "ERR user_script:63: attempt to index a nil value (global 'struct')",
   ]) {
-    const { message: text } = storeError(reply(message), undefined);
+    const { message: text } = storeError(reply(message), 'url', undefined);
     assert.match(text, /server cannot run the Lua scripts of Sluice.*use Redis or Valkey/);
     assert.ok(text.includes(message));
   }
 
   const other = 'ERR Error running script (call to f_1): @user_script:7: WRONGTYPE Operation';
-  assert.doesNotMatch(failureOf(reply(other))?.text ?? '', /cannot run/);
+  assert.doesNotMatch(failureOf(reply(other), 'url')?.text ?? '', /cannot run/);
 });
 
 it('explains the syntax of variables after a wrong password, also for a sentinel', () => {
   const error = reply('WRONGPASS invalid username-password pair or user is disabled.');
   for (const failed of [error, new NoSentinelError('', { cause: error })]) {
-    assert.match(failureOf(failed)?.text ?? '', /as \$\{NAME\}, not \$NAME/);
+    assert.match(failureOf(failed, 'sentinel')?.text ?? '', /as \$\{NAME\}, not \$NAME/);
   }
 });
+
+for (const message of ['WRONGPASS', 'NOAUTH', 'DENIED', 'READONLY']) {
+  it(`advises a URL after ${message} only if the configuration can have one`, () => {
+    const url = /URL|redis:\/\/|redis\.url/;
+    assert.match(failureOf(reply(message), 'url')?.text ?? '', url);
+    assert.doesNotMatch(failureOf(reply(message), 'sentinel')?.text ?? '', url);
+    assert.doesNotMatch(failureOf(reply(message), 'cluster')?.text ?? '', /redis\.url/);
+  });
+}

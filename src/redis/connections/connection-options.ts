@@ -7,7 +7,7 @@ import { keepAlive } from '../../base/keep-alive.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { Random } from '../../base/random.ts';
 import { MAX_RECONNECT_MS, retryPauseMs } from '../recovery-timing.ts';
-import type { RedisFailure } from '../redis-errors.ts';
+import type { RedisFailure, RedisMode } from '../redis-errors.ts';
 import { ExplainedError, failureOf } from '../redis-errors.ts';
 import { maxWaitMs } from '../timed-runner.ts';
 
@@ -87,9 +87,12 @@ const START_WAIT_MS = 3_000;
  */
 export function awaitStart(
   attempt: Promise<void>,
-  clock: Clock,
+  { clock, mode }: { readonly clock: Clock; readonly mode: RedisMode },
 ): Promise<RedisFailure | undefined> {
   const timeoutError = (): Error => new ExplainedError(`no connection within ${START_WAIT_MS} ms`);
   const inTime = withDeadline(clock, START_WAIT_MS, attempt, timeoutError);
-  return keepAlive(inTime).then(() => undefined, failureOf);
+  return keepAlive(inTime).then(
+    () => undefined,
+    (error: unknown) => failureOf(error, mode),
+  );
 }

@@ -219,8 +219,8 @@ export class SlotMapFinder {
   }
 
   #recordFailure(address: Address, error: unknown): RedisFailure | undefined {
-    const { access, clock } = this.#options;
-    const known = failureOf(error);
+    const { access, clock, mode } = this.#options;
+    const known = failureOf(error, mode);
     const failure = known && blameExpiredCertificate(known, access.tls, clock.now());
     if (failure !== undefined) this.#failures.set(nameOf(address), failure);
     return failure;

@@ -22,6 +22,7 @@ const OPTIONS: SocketOptions = {
   clientName: 'test',
   clock: systemClock,
   logger: silentLogger,
+  mode: 'url',
   lookups: new StoreLookups(systemClock),
 };
 

@@ -23,8 +23,8 @@ import { PATIENCE } from '../../support/time/patience.ts';
 
 const KEY_PREFIX = 'team-orders';
 const MESSAGE =
-  'redis: server is a node of a Redis Cluster: list nodes of the cluster in redis.cluster, ' +
-  'or use the flag --redis-cluster';
+  'redis: server is a node of a Redis Cluster: list nodes of the cluster in redis.cluster ' +
+  '(if you use the flag --redis, replace it with --redis-cluster)';
 const REFUSAL = { code: 'SLUICE_STORE_REFUSED', message: MESSAGE };
 const FIRST_PROBE_SLOT = hashSlot(redisKeys(KEY_PREFIX).probe(0));
 
