@@ -30,7 +30,7 @@ export interface Options<U extends string = string> {
    * `immediate`: a reload applies the setting, although its top-level section has `restart`.
    */
   readonly reload?: 'restart' | 'immediate';
-  /** Reports omit the values. */
+  /** Reports and errors omit the values. */
   readonly secret?: true;
 }
 

@@ -68,3 +68,57 @@ describe('the error for a secret from a variable', () => {
     ]);
   });
 });
+
+/** Returns the errors of a file that starts with `line`. */
+function errorsOf(line: string): string[] {
+  const result = loadConfig(`${line}\n${SMALL}`, 'f', { HOST: 'a:0' });
+  assert.ok('errors' in result, line);
+  return result.errors.map(formatConfigError);
+}
+
+/** `secret-typos.system-test.ts` tries all typos in all settings. */
+describe('the error for a typo beside a literal secret', () => {
+  for (const [line, start] of [
+    [`block: [header:x-api-key:${SHORT}]`, 'f:1:9: this value does not identify a client'],
+    [`exempt: [query:key:${SHORT}==]`, 'f:1:10: this value does not identify a client'],
+    [
+      `redis: { url: redis://a, password:${SHORT} }`,
+      'f:1:26: unknown key (write a colon and a space after "password")',
+    ],
+    [`redis: { url: redis://a, password: a,${SHORT} }`, 'f:1:38: unknown key (valid keys here:'],
+    [`redis: { url: redis://a, password "${SHORT}: a" }`, 'f:1:26: unknown key (write a colon'],
+    [`admin: { tokens: { ci=${LONG} } }`, 'f:1:20: this is not a name with a value'],
+    [`admin: { tokens: { ${LONG} } }`, 'f:1:20: this is not a name with a value'],
+    [`admin: { token: "\${TOKEN:${LONG}}" }`, 'f:1:17: ${TOKEN:…} is not a valid reference'],
+    [`redis: { url: "redis://:${SHORT}@\${HOST}" }`, 'f:1:15: "…${HOST}" has an invalid value'],
+    [
+      `etcd: { endpoints: ["http://bob:a/${SHORT}@a"], keyPrefix: a }`,
+      'f:1:21: "http://***@a" is not',
+    ],
+    [
+      `tls: { certificates: [{ cert: a, key: "-----BEGIN PRIVATE KEY-----${LONG}" }] }`,
+      'f:1:39: this is the content of a PEM file',
+    ],
+  ] as const) {
+    it(`has the position, but not the secret: ${line}`, () => {
+      const errors = errorsOf(line).join('\n');
+      assert.ok(errors.startsWith(start), errors);
+      assert.doesNotMatch(errors, /hunter/);
+    });
+  }
+});
+
+describe('the error for a typo in an ordinary setting', () => {
+  for (const [line, quoted] of [
+    [`redis: { url: redis://a, pasword: ${SHORT} }`, '"pasword" (did you mean "password"?)'],
+    ['log: { level:debug }', 'unknown key "level:debug"'],
+    ['block: [192.0.2.256]', '"192.0.2.256" is not an address block'],
+    ['block: [2001:db8::1/32]', '"2001:db8::1/32" has host bits set'],
+    ['ipv6Prefix: ${PREFIX:56}', '${PREFIX:56} is not a valid reference'],
+  ] as const) {
+    it(`quotes the mistake: ${line}`, () => {
+      const errors = errorsOf(line).join('\n');
+      assert.ok(errors.includes(quoted), errors);
+    });
+  }
+});

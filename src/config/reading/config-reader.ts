@@ -20,6 +20,7 @@ import type { Given } from '../value-types.ts';
 import { readName, readValue } from '../value-types.ts';
 import { childPath, Places } from './places.ts';
 import * as messages from './reader-messages.ts';
+import { isSecretValue, mayContainSecret, withoutLiteralText } from './secret-text.ts';
 import type { SettingsSource } from './settings-source.ts';
 import { offsetOf } from './settings-source.ts';
 import type { MapEntries } from './yaml-maps.ts';
@@ -134,7 +135,10 @@ class Reader {
       const setting = Object.hasOwn(settings, key) ? settings[key] : undefined;
       if (setting === undefined) {
         const intended = intendedKey(key, Object.keys(settings), entries);
-        this.#report(entry.keyAt, path, messages.unknownKey(key, section, intended));
+        const error = mayContainSecret(key, entry.value, section)
+          ? messages.unknownSecretKey(key, section)
+          : messages.unknownKey(key, section, intended);
+        this.#report(entry.keyAt, path, error);
         if (intended !== undefined) presentKeys.add(intended);
         continue;
       }
@@ -177,9 +181,15 @@ class Reader {
     }
   }
 
-  #readMap(node: YAMLMap, { entry: entrySetting, keys }: MapSetting, path: string): unknown {
+  #readMap(node: YAMLMap, map: MapSetting, path: string): unknown {
+    const { entry: entrySetting, keys } = map;
     const values: [string, unknown][] = [];
     for (const [key, entry] of this.#maps.entries(node, path)) {
+      if (keys === undefined && mayContainSecret(key, entry.value, map)) {
+        this.#report(entry.keyAt, path, messages.NOT_NAME_AND_VALUE);
+        continue;
+      }
+
       const shown = `"${messages.shorten(key)}"`;
       const name =
         keys === undefined
@@ -249,7 +259,9 @@ class Reader {
     if (typeof value !== 'string') return this.#reportWrongKind(node, setting, path);
 
     const text = this.#source.readText(value);
-    const shown = JSON.stringify(messages.shorten(text.shown));
+    const isSecret = isSecretValue(setting);
+    const quotable = isSecret ? withoutLiteralText(text.shown) : text.shown;
+    const shown = JSON.stringify(messages.shorten(quotable));
     const { substitution } = text;
     switch (substitution.kind) {
       case 'none':
@@ -257,7 +269,7 @@ class Reader {
       case 'text':
         return { value: substitution.text, shown, fromEnv: substitution.referred };
       default:
-        return this.#report(offsetOf(node), path, messages.badReference(substitution));
+        return this.#report(offsetOf(node), path, messages.badReference(substitution, isSecret));
     }
   }
 

@@ -38,6 +38,18 @@ export function unknownKey(
   };
 }
 
+/** Describes an unknown key without quoting it, because it may contain a secret. */
+export function unknownSecretKey(key: string, section: SectionSetting): ErrorDescription {
+  const [firstWord = ''] = key.split(/\W/, 1);
+  return {
+    code: 'unknown-key',
+    message: 'unknown key',
+    hint: Object.hasOwn(section.settings, firstWord)
+      ? `write a colon and a space after "${firstWord}"`
+      : hintForUnknown(key, section),
+  };
+}
+
 /** Returns the section's own hint for an unknown key, or else a list of its keys. */
 function hintForUnknown(key: string, { settings, unknownKeyHints = {} }: SectionSetting): string {
   const similar = suggest(key, Object.keys(unknownKeyHints));
@@ -89,6 +101,13 @@ export const FIELD_WITHOUT_VALUE: ErrorDescription = {
   hint: 'write a colon, a space and a pattern after it',
 };
 
+/** Omits the name, which may contain a secret: `{ x-api-key=secret }`. */
+export const NOT_NAME_AND_VALUE: ErrorDescription = {
+  code: 'bad-name',
+  message: 'this is not a name with a value',
+  hint: 'write a colon and a space after the name, and quote a value that contains a comma',
+};
+
 /** Describes a node of the wrong kind, such as a list in the place of a map. */
 export function wrongKind(node: Node, setting: Setting): ErrorDescription {
   return {
@@ -98,9 +117,13 @@ export function wrongKind(node: Node, setting: Setting): ErrorDescription {
   };
 }
 
-/** Describes a reference to an environment variable that cannot be replaced by a value. */
+/**
+ * Describes a reference to an environment variable that cannot be replaced by a value. In a secret,
+ * only its name is quoted, because the rest may be a default with a typo: `${TOKEN:secret}`.
+ */
 export function badReference(
   failure: Extract<Substitution, { kind: 'unset' | 'syntax' }>,
+  isSecret: boolean,
 ): ErrorDescription {
   if (failure.kind === 'unset') {
     const { name } = failure;
@@ -110,9 +133,12 @@ export function badReference(
       hint: `set it, add a default with \${${name}:-value}, or write $\${ for a literal \${`,
     };
   }
+
+  const { reference } = failure;
+  const shown = isSecret ? reference.replace(/^(\$\{\w*\W-?).+/s, '$1…}') : reference;
   return {
     code: 'env-syntax',
-    message: `${shorten(failure.reference)} is not a valid reference to an environment variable`,
+    message: `${shorten(shown)} is not a valid reference to an environment variable`,
     hint:
       `use \${NAME}, \${NAME:-default} without braces or quotes in the default, ` +
       `or $\${ for a literal \${`,

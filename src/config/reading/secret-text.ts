@@ -1,0 +1,40 @@
+/**
+ * Decides what an error must not quote. A typo can move a secret to a place that errors usually
+ * quote: without its space, `{ password:hunter2 }` is one unknown key. The errors of a reload reach
+ * the log, and the `read` tokens of other instances.
+ */
+import { isNode } from 'yaml';
+import type { MapSetting, SectionSetting, Setting } from '../setting.ts';
+import { isSecretType } from '../value-types.ts';
+
+/** A reference as errors show it, which is without its default. */
+const SHOWN_REFERENCE = /(\$\{\w+(?::-…)?\})/;
+
+/** Returns whether a setting is a secret value, or a list of secret values. */
+export function isSecretValue(setting: Setting): boolean {
+  if (setting.kind === 'list') return isSecretValue(setting.entry);
+  return setting.kind === 'value' && (setting.secret === true || isSecretType(setting.type));
+}
+
+/**
+ * Returns whether a key in `parent` may contain a secret: the parent holds secrets, and YAML has
+ * not separated the key from its value.
+ *
+ * @param value a node, or null if no colon follows the key
+ */
+export function mayContainSecret(
+  key: string,
+  value: unknown,
+  parent: SectionSetting | MapSetting,
+): boolean {
+  if (isNode(value) && !/[:="']/.test(key)) return false;
+
+  const children = parent.kind === 'map' ? [parent.entry] : Object.values(parent.settings);
+  return parent.secret === true || children.some(isSecretValue);
+}
+
+/** Keeps only the references to variables: `redis://:hunter2@${HOST}` becomes `…${HOST}`. */
+export function withoutLiteralText(shown: string): string {
+  const parts = shown.split(SHOWN_REFERENCE).filter((part) => part !== '');
+  return parts.map((part) => (SHOWN_REFERENCE.test(part) ? part : '…')).join('');
+}
