@@ -6,6 +6,9 @@ import { accessSync, readdirSync, readFileSync } from 'node:fs';
 import { PATIENCE_MS } from '../time/patience.ts';
 
 const running = new Set<ChildProcess>();
+/** The children that a test has stopped on purpose. */
+const frozen = new WeakSet<ChildProcess>();
+const spawnListeners: (() => void)[] = [];
 
 // SIGKILL also ends processes that are stopped by SIGSTOP.
 process.on('exit', () => {
@@ -19,12 +22,17 @@ process.on('exit', () => {
 const KILL_WITH_PARENT = ['/usr/bin/setpriv', '--pdeathsig', 'KILL', '--'] as const;
 const canKillWithParent = process.platform === 'linux' && exists(KILL_WITH_PARENT[0]);
 
+/** The states of a thread that is runnable, waits for a disk, or is stopped. See proc(5). */
+const WORKING_STATES = new Set(['R', 'D', 'T']);
+
 /** Starts `program`, and kills it when this process ends. */
 export function spawnOwned(
   program: string,
   args: readonly string[],
   options: SpawnOptions,
 ): ChildProcess {
+  for (const listener of spawnListeners) listener();
+
   const [head = program, ...rest] = canKillWithParent
     ? [...KILL_WITH_PARENT, program, ...args]
     : [program, ...args];
@@ -35,6 +43,26 @@ export function spawnOwned(
   return child;
 }
 
+/** Calls `listener` at the start of each {@link spawnOwned}. */
+export function beforeSpawn(listener: () => void): void {
+  spawnListeners.push(listener);
+}
+
+export function hasChildren(): boolean {
+  return running.size > 0;
+}
+
+/**
+ * Whether a child has work to do: it is running, waits for a processor or a disk, or was stopped by
+ * something other than {@link freeze}. Always false without Linux's /proc.
+ */
+export function isAnyChildWorking(): boolean {
+  return running
+    .values()
+    .filter((child) => !frozen.has(child))
+    .some((child) => statesOfThreads(child).some((state) => WORKING_STATES.has(state)));
+}
+
 export function hasEnded(child: ChildProcess): boolean {
   return child.exitCode !== null || child.signalCode !== null || child.pid === undefined;
 }
@@ -43,15 +71,27 @@ export function hasEnded(child: ChildProcess): boolean {
  * Sends SIGSTOP, and blocks until all threads have stopped, which takes a moment on a busy machine.
  */
 export function freeze(child: ChildProcess): void {
+  if (frozen.has(child)) return;
+
+  // Whatever else has stopped the child will continue it, which would end this stop too.
+  blockUntil(child, 'continue', (state) => state !== 'T');
+  frozen.add(child);
   child.kill('SIGSTOP');
-  if (process.platform !== 'linux' || child.pid === undefined) return;
+  blockUntil(child, 'stop', (state) => state === 'T');
+}
+
+function blockUntil(child: ChildProcess, event: string, isDone: (state: string) => boolean): void {
   const deadline = performance.now() + PATIENCE_MS;
   while (performance.now() < deadline) {
-    const threads = readdirSync(`/proc/${child.pid}/task`);
-    if (threads.every((thread) => stateOf(`/proc/${child.pid}/task/${thread}/stat`) === 'T'))
-      return;
+    if (statesOfThreads(child).every(isDone)) return;
   }
-  throw new Error(`process ${child.pid} did not stop within ${PATIENCE_MS} ms of SIGSTOP`);
+  throw new Error(`process ${child.pid} did not ${event} within ${PATIENCE_MS} ms`);
+}
+
+/** Lets a child continue after {@link freeze}. */
+export function thaw(child: ChildProcess): void {
+  frozen.delete(child);
+  child.kill('SIGCONT');
 }
 
 /**
@@ -72,14 +112,24 @@ export async function end(
   return child.exitCode;
 }
 
-/** State of a thread, `T` if stopped: the field after the name in parentheses, see proc(5). */
+/** Returns the state of each thread, such as `T` if it is stopped, or nothing without /proc. */
+function statesOfThreads({ pid }: ChildProcess): readonly string[] {
+  const folder = `/proc/${pid}/task`;
+  try {
+    return readdirSync(folder).flatMap((thread) => stateOf(`${folder}/${thread}/stat`) ?? []);
+  } catch {
+    return [];
+  }
+}
+
+/** Reads the field after the name in parentheses, see proc(5). */
 function stateOf(file: string): string | undefined {
   try {
     const stat = readFileSync(file, 'utf8');
     return stat[stat.lastIndexOf(')') + 2];
   } catch {
     // The thread has ended.
-    return 'T';
+    return undefined;
   }
 }
 

@@ -6,7 +6,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Certificates } from '../inputs/certificates.ts';
-import { end, freeze, hasEnded, spawnOwned } from '../machine/child.ts';
+import { end, freeze, hasEnded, spawnOwned, thaw } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
 import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { eventually } from '../time/eventually.ts';
@@ -93,7 +93,7 @@ function etcdAt(settings: Settings, first: ChildProcess): Etcd {
     stop,
     kill9,
     freeze: () => freeze(child),
-    thaw: () => void child.kill('SIGCONT'),
+    thaw: () => thaw(child),
     restart: async ({ empty = false } = {}) => {
       await kill9();
       if (empty) rmSync(dataOf(settings), { recursive: true, force: true });

@@ -1,7 +1,7 @@
 /** Starts a Redis primary with replicas and three sentinels for one test. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { end, freeze, hasEnded, spawnOwned } from '../machine/child.ts';
+import { end, freeze, hasEnded, spawnOwned, thaw } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
 import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { eventually } from '../time/eventually.ts';
@@ -134,7 +134,7 @@ export async function startSentinel(primary: Redis, downAfterMs: number): Promis
       primaryName: NAME,
       cli: (...command) => redisCli(port, command),
       freeze: () => freeze(child),
-      thaw: () => void child.kill('SIGCONT'),
+      thaw: () => thaw(child),
       stop: async () => {
         await end(child, 'SIGKILL');
         rmSync(dir, { recursive: true, force: true });

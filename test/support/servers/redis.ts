@@ -6,7 +6,7 @@ import { rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ServerAccess } from '../../../src/redis/connections/connection-options.ts';
-import { end, freeze, hasEnded, spawnOwned } from '../machine/child.ts';
+import { end, freeze, hasEnded, spawnOwned, thaw } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
 import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
@@ -116,9 +116,9 @@ function redisOn(port: number, dir: string, args: readonly string[], first: Chil
     stop,
     kill9,
     freeze: () => freeze(child),
-    thaw: () => void child.kill('SIGCONT'),
+    thaw: () => thaw(child),
     restart: async () => {
-      child.kill('SIGCONT');
+      thaw(child);
       await end(child, 'SIGTERM');
       for (let attempt = 1; ; attempt++) {
         const started = await launch(port, dir, args);
