@@ -1,6 +1,7 @@
 /** The routes that register a key, find a customer, and change some of its fields. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
@@ -67,7 +68,7 @@ describe('POST /v1/customers', () => {
 
   it('registers the key of an expired customer again, which PATCH does not renew', async () => {
     await using instance = await startShop();
-    const expires = new Date(Date.now() - 60_000).toISOString();
+    const expires = new Date(systemClock.now() - 60_000).toISOString();
     await instance.admin('PUT', '/v1/customers/secret', { expires });
 
     const renewal = await instance.admin('PATCH', '/v1/customers/secret', { expires: null });

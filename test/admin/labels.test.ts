@@ -1,6 +1,7 @@
 /** The label of a customer is not taken for its key. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
@@ -88,7 +89,7 @@ describe('the label of a customer', () => {
     await instance.admin('DELETE', '/v1/customers/second');
     assert.equal(await tryLabel(), 400);
 
-    const expires = new Date(Date.now() - 60_000).toISOString();
+    const expires = new Date(systemClock.now() - 60_000).toISOString();
     await instance.admin('PUT', '/v1/customers/third', { label: 'ACME', expires });
     assert.equal(await tryLabel(), 200);
   });

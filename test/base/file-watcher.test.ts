@@ -3,7 +3,6 @@ import { mkdirSync, renameSync, rmSync, symlinkSync, unlinkSync, writeFileSync }
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Clock } from '../../src/base/clock.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { SluiceError } from '../../src/base/errors.ts';
@@ -245,10 +244,7 @@ test('new, changed and removed files of a folder are detected, also behind links
   ];
   for (const [i, step] of steps.entries()) {
     step();
-    for (let tries = 0; changes <= i; tries++) {
-      if (tries > 2_000) assert.fail(`change ${i + 1} was not noticed`);
-      await sleep(5);
-    }
+    await eventually(`change ${i + 1} is noticed`, () => changes > i);
   }
   const before = changes;
   symlinkSync('2', join(root, 'next'));

@@ -63,7 +63,7 @@ test('a mistyped configuration is not taken for values of the chart', () => {
   }
 });
 
-describe('sluice check', { concurrency: 3 }, () => {
+describe('sluice check', () => {
   it('prints one line for a file without errors', async () => {
     const file = 'config/examples/api-keys.yaml';
     const env = {

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import type { Config } from '../../src/config/config.ts';
 import type { LoadResult } from '../../src/config/load-config.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
@@ -157,8 +158,9 @@ describe('the certificates for clients', () => {
     );
   });
 
-  it('cause a warning after they have expired', async () => {
-    await files.issue('old', 'DNS:old.test', -1);
+  it('cause a warning after they have expired', async (t) => {
+    await files.issue('old', 'DNS:old.test');
+    t.mock.method(systemClock, 'now', () => Date.UTC(2100, 0));
     const [warning = '', ...others] = messages({
       certificates: [{ cert: 'old.pem', key: 'old.key' }],
     });

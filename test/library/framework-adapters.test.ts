@@ -565,7 +565,7 @@ describe('a key function', () => {
       { toString: 'ada' },
       Object.create(null),
       new Map(),
-      new Date(),
+      new Date(0),
       new Error(),
       [{}],
       [['a']],

@@ -1,6 +1,7 @@
 /** Tests the functions by which an application chooses plans and answers denied requests. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Denial } from '../../src/library/types/index.d.ts';
 import { Evaluation } from '../../src/limiter/evaluation.ts';
@@ -28,11 +29,14 @@ for (const [name, serve] of Object.entries(MIDDLEWARE_FRAMEWORKS)) {
 
     it('send a Unix time with the headers legacy-unix', async () => {
       await using app = await serve(createLimiter({ rate: '1/1m', headers: 'legacy-unix' }), {});
-      const before = Date.now();
+      const before = systemClock.now();
       const { headers } = await fetch(app.url);
 
       const resetAt = Number(headers.get('X-RateLimit-Reset')) * 1_000;
-      assert.ok(resetAt >= before + 60_000 && resetAt < Date.now() + 61_000, String(resetAt));
+      assert.ok(
+        resetAt >= before + 60_000 && resetAt < systemClock.now() + 61_000,
+        String(resetAt),
+      );
     });
 
     it('let no request pass if the handler for denials throws', async () => {

@@ -155,7 +155,7 @@ describe('take', () => {
     const missing = undefined as unknown as string;
     const objects = [
       {},
-      new Date(),
+      new Date(0),
       Promise.resolve('a'),
       new Map([['default', 'a']]),
     ] as unknown as readonly string[];
@@ -261,7 +261,7 @@ describe('several limiters', () => {
   });
 });
 
-describe('outages', { concurrency: true }, () => {
+describe('outages', () => {
   it('Redis crashes under load: no call fails, and the excess is within its bound', async () => {
     await using redis = await startRedis();
     const limiters = THREE_TIMEOUTS.map((timeout) => limiterOn(redis, { rate: '30/1h', timeout }));

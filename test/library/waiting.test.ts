@@ -3,11 +3,13 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
+import { systemClock } from '../../src/base/clock.ts';
 import { createLimiter } from '../../src/library/index.ts';
 import type { CallOptions, Limiter } from '../../src/library/types/index.d.ts';
 import { MIDDLEWARE_FRAMEWORKS } from '../support/instances/middleware.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { STANDING_TIME } from '../support/time/idle-clock.ts';
 import { PATIENCE } from '../support/time/patience.ts';
 
 const ONE_AT_ONCE = { algorithm: 'concurrency', max: 1 } as const;
@@ -30,7 +32,9 @@ async function orderOf(limiter: Limiter, calls: Record<string, CallOptions>): Pr
 }
 
 describe('a call with wait', () => {
-  it('is admitted when units return', async () => {
+  it('is admitted when units return', async (t) => {
+    // The library takes no clock, and units return only if the wall clock moves.
+    t.mock.method(systemClock, 'now', () => STANDING_TIME + Math.floor(systemClock.monotonic()));
     const { take } = createLimiter({ rate: '5/100ms' });
 
     const decisions = await Promise.all(Array.from({ length: 15 }, () => take('a', LONG)));
@@ -174,11 +178,11 @@ describe('a pause', () => {
 
   it('delays calls that wait', async () => {
     const { take, pause } = createLimiter({ rate: '100/1s' });
-    const start = performance.now();
+    const start = systemClock.monotonic();
     pause('a', 100);
 
     assert.equal((await take('a', LONG)).allowed, true);
-    assert.ok(performance.now() - start >= 99);
+    assert.ok(systemClock.monotonic() - start >= 99);
   });
 
   it('applies to adapters', async () => {

@@ -94,7 +94,7 @@ describe('with a real Redis', () => {
   });
 
   it('a frozen Redis is replaced within its timeout, and used again when it responds', async () => {
-    const clock = new VirtualClockForSockets(Date.now());
+    const clock = new VirtualClockForSockets(systemClock.now());
     await using gateway = await connect(TIMEOUT_MS, clock);
     const compiled = compile(
       gateway,

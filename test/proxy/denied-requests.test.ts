@@ -1,6 +1,7 @@
 /** How a 429 reaches the client: with pipelining, HEAD, 100 Continue and during an upload. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { formatRequest, HttpConnection, request } from '../support/clients/http.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -10,7 +11,7 @@ describe('limits over HTTP', { concurrency: 3 }, () => {
   it('decide pipelined requests one by one, and respond in order', async () => {
     await using upstream = await startUpstream((message, response) => {
       // Later requests get faster responses.
-      setTimeout(() => response.end(message.url), 20 - Number(message.url?.slice(1)));
+      systemClock.after(20 - Number(message.url?.slice(1)), () => response.end(message.url));
     });
     await using gateway = await startInProcess(config(upstream, '10/1h'));
     await using connection = await HttpConnection.open(gateway.port);

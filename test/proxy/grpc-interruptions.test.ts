@@ -6,6 +6,7 @@ import { constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../support/clients/node-http2.ts';
@@ -131,8 +132,8 @@ test('a response header above 64 KiB fails its call, but ejects no server', asyn
 describe('a stream of Connect', { concurrency: true }, () => {
   test('may pause for longer than an upload', async (t) => {
     const clock = new VirtualClock();
-    const timer = setInterval(() => clock.advance(1), 1);
-    t.after(() => clearInterval(timer));
+    const timer = systemClock.every(1, () => clock.advance(1));
+    t.after(() => timer.cancel());
     const options = { clock, server: { requestTimeoutMs: 1_000 } };
     const { gateway, streams, call } = await start(t, () => {}, options);
     call(CONNECT_STREAM).write('a');

@@ -6,9 +6,10 @@ import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import type { ServerDuplexStream, ServerUnaryCall, ServiceError } from '@grpc/grpc-js';
 import { Metadata, status } from '@grpc/grpc-js';
+import { systemClock } from '../../src/base/clock.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { EchoService } from '../support/clients/grpc.ts';
-import { EchoClient, startGrpcServer } from '../support/clients/grpc.ts';
+import { deadlineIn, EchoClient, startGrpcServer } from '../support/clients/grpc.ts';
 import type { ProxyOptions, RunningProxy } from '../support/instances/proxy.ts';
 import { startProxyOnly } from '../support/instances/proxy.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -148,7 +149,7 @@ describe('gRPC calls', { concurrency: true }, () => {
         call.on('data', () => call.write('hi'));
       },
     });
-    await assert.rejects(client.unary('hello', undefined, { deadline: Date.now() + 50 }), {
+    await assert.rejects(client.unary('hello', undefined, { deadline: deadlineIn(50) }), {
       code: status.DEADLINE_EXCEEDED,
     });
     const stream = client.chat();
@@ -214,8 +215,8 @@ describe('errors of gRPC calls', { concurrency: true }, () => {
 /** A clock that runs slowly until the test advances it. */
 function slowClock(t: TestContext): VirtualClock {
   const clock = new VirtualClock();
-  const timer = setInterval(() => clock.advance(1), 1);
-  t.after(() => clearInterval(timer));
+  const timer = systemClock.every(1, () => clock.advance(1));
+  t.after(() => timer.cancel());
   return clock;
 }
 
@@ -263,7 +264,7 @@ describe('a gRPC stream', { concurrency: true }, () => {
       { unary: () => void calls++ },
       { clock, server: { streamIdleTimeoutMs: 100_000 }, upstream: { timeoutMs: 1_000 } },
     );
-    const call = client.unary('hello', undefined, { deadline: Date.now() + 60_000 });
+    const call = client.unary('hello', undefined, { deadline: deadlineIn(60_000) });
     await eventually('the call', () => calls === 1);
     clock.advance(9_000);
     assert.equal(gateway.gateway.inFlight, 1);
@@ -294,7 +295,7 @@ async function callDuring(client: EchoClient, steps: () => Promise<void>): Promi
 }
 
 const service: EchoService = {
-  unary: (call, reply) => void setTimeout(() => reply(null, call.request), 5),
+  unary: (call, reply) => void systemClock.after(5, () => reply(null, call.request)),
 };
 
 test('no gRPC call fails while servers restart one after the other', async (t) => {

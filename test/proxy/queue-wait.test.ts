@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { ANONYMOUS } from '../../src/customers/callers.ts';
 import type { RequestDecision } from '../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../src/limiter/deciding/request-decision.ts';
@@ -13,6 +12,7 @@ import { startProxyOnly } from '../support/instances/proxy.ts';
 import { noLimits } from '../support/stand-ins/limit-set.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { letTimePass } from '../support/time/let-time-pass.ts';
 
 /** Starts a proxy whose requests wait until `allow` is called. */
 async function startWaiting(t: TestContext, connectionBytes: number) {
@@ -64,7 +64,7 @@ describe('the memory for connections', () => {
     }
 
     // An unbounded reader would have exceeded the memory by now.
-    await sleep(200);
+    await letTimePass(200);
     assert.ok(signals.every((signal) => signal?.aborted === false));
     allow();
     for (const client of clients) assert.match(await client.until(isWhole), /^HTTP\/1.1 200/);

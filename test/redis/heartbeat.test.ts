@@ -1,6 +1,7 @@
 /** The number of live instances, as each instance sees it. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
@@ -111,13 +112,13 @@ describe('heartbeats in Redis', () => {
       await heartbeat.start();
       return heartbeat;
     };
-    const before = Date.now();
+    const before = systemClock.now();
     const a = await join('a');
     const leaving = await join('leaving');
     const crashed = await join('crashed');
     assert.equal(crashed.live, 3);
     const expiresAt = Number(await redis.cli('ZSCORE', keys.instances, 'crashed'));
-    assert.ok(expiresAt >= before + 5_000 && expiresAt <= Date.now() + 5_000);
+    assert.ok(expiresAt >= before + 5_000 && expiresAt <= systemClock.now() + 5_000);
 
     await leaving.stop();
     clock.advance(1_000);

@@ -1,6 +1,7 @@
 /** Heartbeats in a large fleet, in virtual time, with the shipped script. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
@@ -69,7 +70,14 @@ class Fixture implements ScriptRunner {
 
 async function register(redis: Redis, count: number): Promise<void> {
   const script = "for i = 1, ARGV[1] do redis.call('ZADD', KEYS[1], ARGV[2], 'other-' .. i) end";
-  await redis.cli('EVAL', script, '1', KEYS.instances, `${count}`, `${Date.now() + HOUR_MS}`);
+  await redis.cli(
+    'EVAL',
+    script,
+    '1',
+    KEYS.instances,
+    `${count}`,
+    `${systemClock.now() + HOUR_MS}`,
+  );
   await redis.cli('PEXPIRE', KEYS.instances, `${HOUR_MS}`);
 }
 

@@ -6,6 +6,7 @@ import { isMainThread } from 'node:worker_threads';
 import '../../test/support/inputs/random-runs.ts';
 import { printTimes } from './file-times.ts';
 import { GROUPS } from './groups.ts';
+import { installIdleClock } from './install-idle-clock.ts';
 import { skipTestsWithoutServers } from './skip-without-servers.ts';
 import { startWatchdog } from './watchdog.ts';
 
@@ -22,7 +23,10 @@ if (isTestFile) {
   startWatchdog();
   skipTestsWithoutServers();
 
-  // A group prints the times of each of its files instead.
   const file = relative('.', process.argv[1] ?? '.');
-  if (!file.startsWith(GROUPS)) process.on('exit', () => printTimes(file));
+  const isGroup = file.startsWith(GROUPS);
+  if (isGroup || file.endsWith('.test.ts')) installIdleClock();
+
+  // A group prints the times of each of its files instead.
+  if (!isGroup) process.on('exit', () => printTimes(file));
 }

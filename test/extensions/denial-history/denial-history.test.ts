@@ -79,7 +79,7 @@ async function startProcess({ port }: Redis) {
 /** Stores a history whose entries were last denied the given hours ago. */
 async function storeHistory(redis: Redis, hoursAgo: Record<string, number>): Promise<void> {
   const lines = Object.entries(hoursAgo).map(([limit, hours]) => {
-    const at = Date.now() - hours * HOUR_MS;
+    const at = systemClock.now() - hours * HOUR_MS;
     return `${limit} 7 ${at} ${at} 192.0.2.1`;
   });
   await redis.cli('SET', KEYS.denials(ACME), lines.join('\n'));

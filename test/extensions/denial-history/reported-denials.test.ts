@@ -75,7 +75,7 @@ function countsOf({ denials = [] }: SearchMatch): Record<string, number> {
   return Object.fromEntries(denials.map(({ limit, count }) => [limit, count]));
 }
 
-describe('the denials of a customer', { concurrency: true }, () => {
+describe('the denials of a customer', () => {
   it('include each enforced limit, and survive the instance that has seen them', async () => {
     await using redis = await startRedis();
     await using old = await startWithCustomer(redis);

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import type { ServiceError } from '@grpc/grpc-js';
 import { Client, credentials, status } from '@grpc/grpc-js';
+import { systemClock } from '../../../src/base/clock.ts';
 import { request } from '../../support/clients/http.ts';
 import type { Message } from '../../support/clients/protobuf.ts';
 import { readMessage, writeMessage } from '../../support/clients/protobuf.ts';
@@ -248,7 +249,7 @@ describe('the rate limit service', () => {
   });
 
   it('reports when the window ends', async () => {
-    const askedAt = Date.now();
+    const askedAt = systemClock.now();
     const [status] = (await service.response(['long=a'])).messages(2);
     assert.equal(status?.messages(2)[0]?.messages(4)[0]?.number(1), 10n);
     const seconds = Number(status.messages(4)[0]?.number(1));

@@ -6,6 +6,7 @@ import { constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
+import { systemClock } from '../../../src/base/clock.ts';
 import { destroySession, openSession, resetStream } from '../../support/clients/node-http2.ts';
 import { isWhole, parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import {
@@ -66,7 +67,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
   test('carries the requests of many clients', async (t) => {
     const upstream = await startServer(t, (stream, headers) => {
       stream.respond({ ':status': 200, 'x-authority': headers[':authority'] });
-      setTimeout(() => stream.end(headers[':path']), 20);
+      systemClock.after(20, () => stream.end(headers[':path']));
     });
     const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const responses = await Promise.all(
@@ -243,7 +244,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
       stream.respond({ 'content-length': '5' }, { waitForTrailers: true });
       stream.on('wantTrailers', () => stream.sendTrailers({ 'x-checksum': '1' }));
       stream.write('hello');
-      setTimeout(() => stream.end(), 20);
+      systemClock.after(20, () => stream.end());
     });
     const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const session = openSession(t, `http://127.0.0.1:${port}`);
@@ -328,7 +329,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
   test('is replaced after the server announces its end, without a failed request', async (t) => {
     const upstream = await startServer(t, (stream) => {
       stream.respond();
-      setTimeout(() => stream.end('ok'), 50);
+      systemClock.after(50, () => stream.end('ok'));
     });
     const { port } = await startProxyOnly(t, { servers: [upstream.origin], upstream: http2 });
     const first = rawRequest(t, port, get('/'));
@@ -412,7 +413,7 @@ describe('an HTTP/2 connection to an upstream', { concurrency: true }, () => {
     const upstream = await startServer(t, (stream, headers) => {
       stream.on('close', () => closed++);
       if (headers[':path'] === '/other')
-        setTimeout(() => stream.respond({}, { endStream: true }), 100);
+        systemClock.after(100, () => stream.respond({}, { endStream: true }));
     });
     const { port, gateway } = await startProxyOnly(t, {
       servers: [upstream.origin],

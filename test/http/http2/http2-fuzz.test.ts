@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import type { RequestListener } from 'node:http';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { systemClock } from '../../../src/base/clock.ts';
 import {
   FRAMES,
   frame,
@@ -15,6 +16,7 @@ import { randomRuns } from '../../support/inputs/random-runs.ts';
 import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { letTimePass } from '../../support/time/let-time-pass.ts';
 
 const SETTINGS = [
   '',
@@ -71,7 +73,7 @@ function respondInRotation(): RequestListener {
     const way = count++ % 4;
     if (way === 0) response.end('x'.repeat(100_000));
     else if (way === 1) response.writeHead(200, { trailer: 'x' }).end('early');
-    else if (way === 2) setTimeout(() => response.destroy(), 1);
+    else if (way === 2) systemClock.after(1, () => response.destroy());
     else echo(request, response);
   };
 }
@@ -93,7 +95,7 @@ test('any sequence of frames ends all its requests, and leaves other clients alo
         'the settings',
         () => client.ofType(FRAMES.settings).length > 0 || client.ended,
       );
-      await new Promise((resolve) => setTimeout(resolve, delayMs));
+      await letTimePass(delayMs);
       // Also decodes all response headers.
       const opened = new Set(sequence.map((each) => each.charCodeAt(8)));
       assert.ok(client.frames.every(({ stream }) => opened.has(stream) || stream === 0));

@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { ClientHttp2Session, IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http2';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
+import { systemClock } from '../../../src/base/clock.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { values } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions, RunningProxy } from '../../support/instances/proxy.ts';
@@ -154,7 +155,7 @@ describe('an HTTP/2 connection', { concurrency: true }, () => {
 
   test('ends gracefully: the client opens no more streams, and open ones complete', async (t) => {
     await using upstream = await startUpstream(
-      (_, response) => void setTimeout(() => response.end('done'), 300),
+      (_, response) => void systemClock.after(300, () => response.end('done')),
     );
     const { session, gateway } = await start(t, { servers: [upstream.url] });
     const response = send(session, { ':path': '/' });

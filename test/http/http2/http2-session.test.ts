@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { systemClock } from '../../../src/base/clock.ts';
 import type { RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { openSession } from '../../support/clients/node-http2.ts';
 import { FRAMES, frame, headers, POST, RawHttp2Client } from '../../support/clients/raw-http2.ts';
@@ -56,7 +57,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
   test('keeps its header compression correct when streams are aborted', async (t) => {
     await using upstream = await startUpstream(({ url = '' }, response) => {
       const fields = { 'x-path': url, 'x-group': url.slice(0, 2), [`x-${url.slice(-1)}`]: 'same' };
-      setTimeout(() => response.writeHead(200, fields).end(url), Number(url.slice(-1)) % 3);
+      systemClock.after(Number(url.slice(-1)) % 3, () => response.writeHead(200, fields).end(url));
     });
     const { port } = await startProxyOnly(t, { servers: [upstream.url] });
     const session = openSession(t, `http://127.0.0.1:${port}`);
@@ -72,7 +73,7 @@ describe('an HTTP/2 session', { concurrency: true }, () => {
           if (!isAborted) assert.deepEqual(group, [path, path.slice(0, 2), 'same']);
           resolve();
         });
-        if (isAborted) setTimeout(() => stream.close(8), Number(path.slice(-1)) % 4);
+        if (isAborted) systemClock.after(Number(path.slice(-1)) % 4, () => stream.close(8));
       });
     for (let round = 0; round < 5; round++) {
       await Promise.all(Array.from({ length: 50 }, (_, i) => request(`/${i}`, i % 3 === 0)));

@@ -3,7 +3,6 @@ import { Buffer } from 'node:buffer';
 import type { ServerResponse } from 'node:http';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import {
   END_STREAM,
@@ -20,6 +19,7 @@ import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { letTimePass } from '../../support/time/let-time-pass.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
 import { repeatUntil } from '../../support/time/repeat-until.ts';
 
@@ -246,7 +246,7 @@ describe('a graceful shutdown', () => {
     // A closed socket would answer with a TCP reset, which discards the rest of the response.
     for (let i = 0; i < 30; i++) {
       client.send(frame(FRAMES.windowUpdate, 0, 0, uint32(1)));
-      await sleep(10);
+      await letTimePass(10);
     }
     assert.deepEqual([client.failed, gateway.connections], [false, 1]);
 

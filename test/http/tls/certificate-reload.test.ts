@@ -7,6 +7,7 @@ import { Agent, request } from 'node:https';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { connect } from 'node:tls';
+import { systemClock } from '../../../src/base/clock.ts';
 import { destroySession } from '../../support/clients/node-http2.ts';
 import type { Certificates, KeyPair } from '../../support/inputs/certificates.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
@@ -14,6 +15,15 @@ import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { systemClockWith } from '../../support/time/system-clock-with.ts';
+
+/** A reload pauses before it starts and between its steps. All timeouts are longer. */
+const MAX_PAUSE_MS = 500;
+
+/** The clients of a test leave the process no idle time, in which those pauses could pass. */
+const withoutPauses = systemClockWith({
+  after: (ms, fn) => systemClock.after(ms <= MAX_PAUSE_MS ? 0 : ms, fn),
+});
 
 describe('certificates in files', () => {
   let files: Certificates;
@@ -27,11 +37,12 @@ describe('certificates in files', () => {
     used = { cert: join(files.dir, 'tls.crt'), key: join(files.dir, 'tls.key') };
     replace(files);
     upstream = await startUpstream();
-    app = await startInProcess({
+    const config = {
       tls: { certificates: [used] },
       upstreams: { app: { servers: [upstream.url] } },
       routes: [{ upstream: 'app' }],
-    });
+    };
+    app = await startInProcess(config, withoutPauses);
   });
   after(async () => {
     await app[Symbol.asyncDispose]();
@@ -73,11 +84,16 @@ describe('certificates in files', () => {
         return headers[':status'];
       },
     };
-    const clients = Object.values(send).map(async (one) => {
+    const served = new Set<string>();
+    const clients = Object.entries(send).map(async ([name, sendOne]) => {
       const statuses: number[] = [];
-      while (!done.signal.aborted) statuses.push(await one());
+      while (!done.signal.aborted) {
+        statuses.push(await sendOne());
+        served.add(name);
+      }
       return statuses;
     });
+    await eventually('each client is served', () => served.size === clients.length);
     replace(renewed);
     await eventually('the new certificate', async () => (await subject()) === 'renewed');
     done.abort();

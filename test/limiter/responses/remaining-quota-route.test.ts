@@ -1,6 +1,7 @@
 /** What customers see of their quota, through a whole instance. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../../src/base/clock.ts';
 import { request } from '../../support/clients/http.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
@@ -83,7 +84,7 @@ describe('the usage route', () => {
     assert.deepEqual([hourly.remaining, daily.remaining], [0, 0]);
 
     // The daily quota returns with the end of the ban, but the hourly one is used up for longer.
-    const minutesUntil = (time: string) => (Date.parse(time) - Date.now()) / 60_000;
+    const minutesUntil = (time: string) => (Date.parse(time) - systemClock.now()) / 60_000;
     assert.equal(daily.resetsAt, daily.bannedUntil);
     assert.ok(minutesUntil(daily.resetsAt) > 9 && minutesUntil(daily.resetsAt) < 12);
     assert.ok(minutesUntil(hourly.resetsAt) > 55);

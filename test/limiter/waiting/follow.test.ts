@@ -1,6 +1,7 @@
 /** `follow`: what the 429 of an upstream does to its client, and to later requests. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { systemClock } from '../../../src/base/clock.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
@@ -95,10 +96,10 @@ it('pauses for a second without a valid time', async () => {
   await using gateway = await startWithProvider({ wait: '20s' });
   const values = ['', '0', '-5', 'soon', 'Sunday', 'Sun, 06 Nov 1994 08:49:40 GMT'];
   const checks = values.map(async (value, i) => {
-    const before = performance.now();
+    const before = systemClock.monotonic();
     await gateway.call(`key-${i}`, { 'Retry-After': value });
     assert.equal((await gateway.call(`key-${i}`)).status, 200, value);
-    assert.ok(performance.now() - before >= 1_000, value);
+    assert.ok(systemClock.monotonic() - before >= 1_000, value);
   });
   await Promise.all(checks);
 });
@@ -111,10 +112,10 @@ it('pauses nothing if the body says that the credit is used up', async () => {
 
 it('with wait, a request waits for the end of a short pause, but not of a long one', async () => {
   await using gateway = await startWithProvider({ wait: '20s' });
-  const before = performance.now();
+  const before = systemClock.monotonic();
   await gateway.call('a', { 'retry-after-ms': '300' });
   assert.equal((await gateway.call('a')).status, 200);
-  assert.ok(performance.now() - before >= 300);
+  assert.ok(systemClock.monotonic() - before >= 300);
 
   await gateway.call('a', { 'Retry-After': '60' });
   const denied = await gateway.call('a');

@@ -1,6 +1,7 @@
 /** Edge cases of RFC 9110 and RFC 9112 that naive proxies get wrong, each on real sockets. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { systemClock } from '../../../src/base/clock.ts';
 import { parseResponse, RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
 import { route, startProxyOnly } from '../../support/instances/proxy.ts';
 import { respondWith, startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
@@ -124,7 +125,7 @@ describe('edge cases of HTTP', () => {
 
   test('pipelined requests get their responses in order', async (t) => {
     await using upstream = await startUpstream((req, res) => {
-      setTimeout(() => res.end(`<${req.url}>`), req.url === '/1' ? 60 : 0);
+      systemClock.after(req.url === '/1' ? 60 : 0, () => res.end(`<${req.url}>`));
     });
     const { port, events } = await startProxyOnly(t, { servers: [upstream.url] });
     const client = await RawClient.open(t, port);

@@ -4,6 +4,7 @@ import { createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { systemClock } from '../../../src/base/clock.ts';
 import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
@@ -49,7 +50,7 @@ test('a meter follows the response and changes it', async (t) => {
   await using upstream = await startUpstream((_req, res) => {
     res.write('one');
     setImmediate(() => res.write('dropped'));
-    setTimeout(() => res.end('two'), 5);
+    systemClock.after(5, () => res.end('two'));
   });
   const { decision, events } = metered();
   const { port, event } = await startProxyOnly(t, {

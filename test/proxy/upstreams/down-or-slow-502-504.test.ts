@@ -6,6 +6,7 @@ import { startProxyOnly } from '../../support/instances/proxy.ts';
 import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { letTimePass } from '../../support/time/let-time-pass.ts';
 
 const GET = 'GET / HTTP/1.1\r\nHost: h\r\n\r\n';
 /** The discard port is privileged and unused, so connections are refused. */
@@ -50,7 +51,7 @@ describe('upstream failures', () => {
     raw.send('POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n');
     for (let i = 0; i < 15; i++) {
       raw.send('2\r\nab\r\n');
-      await new Promise((resolve) => setTimeout(resolve, 50));
+      await letTimePass(50);
     }
     raw.send('0\r\n\r\n');
     assert.equal(parseResponse(await raw.until((text) => text.includes('done'))).status, 200);

@@ -5,8 +5,9 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { describe, it } from 'node:test';
-import { setImmediate as nextIteration, setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import { Redis } from 'ioredis';
+import { systemClock } from '../../../src/base/clock.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import {
   assertOrdered,
@@ -17,6 +18,7 @@ import {
 import { startRedis } from '../../support/servers/redis.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { letTimePass } from '../../support/time/let-time-pass.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
 import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 
@@ -97,10 +99,10 @@ describe('the connection to Redis', () => {
       const reservation = gateway.strategy.reserve([ONE]);
       // The check is sent at the end of this iteration.
       await new Promise((resolve) => setImmediate(resolve));
-      const end = performance.now() + 80;
+      const end = systemClock.monotonic() + 80;
       // Redis replies to its clients in order.
       execFileSync(requireServer('redis-cli'), ['-p', String(redis.port), 'PING']);
-      while (performance.now() < end);
+      while (systemClock.monotonic() < end);
       assert.equal((await reservation).failure, undefined);
     }
     assert.deepEqual([...gateway.errors], []);
@@ -114,7 +116,7 @@ describe('the connection to Redis', () => {
     );
     redis.freeze();
     const reply = gateway.connection.run(loadScript('shard_probe'), ['marker'], ['write']);
-    const stall = sleep(1_000).then(() => redis.thaw());
+    const stall = letTimePass(1_000).then(() => redis.thaw());
     assert.deepEqual(await Promise.all([reply, stall]), [1, undefined]);
   });
 

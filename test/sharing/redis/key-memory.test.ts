@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Redis as Client } from 'ioredis';
 import type { Policy } from '../../../src/algorithms/policy.ts';
+import { systemClock } from '../../../src/base/clock.ts';
 import { TIME_KEY, virtualScripts } from '../../support/algorithms/virtual-scripts.ts';
 import { readPage } from '../../support/docs/markdown.ts';
 import {
@@ -72,7 +73,7 @@ describe('the memory of one counter', () => {
     await using redis = await startRedis();
     const client = new Client(redis.url);
     t.after(() => client.disconnect());
-    let now = Date.now();
+    let now = systemClock.now();
     await client.set(TIME_KEY, now);
     await using gateway = await startRedisStrategy(
       { host: '127.0.0.1', port: redis.port, database: 0 },

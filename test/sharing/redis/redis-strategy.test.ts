@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Policy } from '../../../src/algorithms/policy.ts';
+import { systemClock } from '../../../src/base/clock.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import type { Check, Decision, Reservation } from '../../../src/sharing/strategy.ts';
@@ -224,9 +225,9 @@ describe('keys in Redis', () => {
         const period =
           policy.algorithm === 'concurrency' ? { permitTtlMs: periodMs } : { windowMs: periodMs };
         // Counters of a calendar remain for another minute.
-        const end = 'end' in policy ? { end: Date.now() + periodMs - 60_000 } : {};
+        const end = 'end' in policy ? { end: systemClock.now() + periodMs - 60_000 } : {};
         const c = check({ ...policy, ...period, ...end, limit: 1_000 });
-        const since = performance.now();
+        const since = systemClock.monotonic();
         // A second charge keeps or renews the time to live.
         await reserveIn(instance, c);
         const { decisions } = await reserveIn(instance, c);
@@ -237,7 +238,7 @@ describe('keys in Redis', () => {
         const leftMs = Number(await redis.cli('PTTL', redisKey(c.counter)));
         const resetMs = decisions[0]?.resetMs ?? Number.NaN;
         // Redis counts whole milliseconds, so one can pass for it in less than a millisecond.
-        const passedMs = Math.ceil(performance.now() - since);
+        const passedMs = Math.ceil(systemClock.monotonic() - since);
         assert.ok(leftMs + passedMs >= resetMs, `${policy.algorithm}: ${leftMs} of ${resetMs} ms`);
         assert.ok(leftMs <= 4 * periodMs, `${policy.algorithm}: ${leftMs} ms`);
       }

@@ -120,3 +120,8 @@ export class EchoClient {
     this.#client.close();
   }
 }
+
+/** Returns the option `deadline` of a call, in Unix milliseconds. gRPC uses the real clock. */
+export function deadlineIn(ms: number): number {
+  return Date.now() + ms;
+}

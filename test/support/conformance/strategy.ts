@@ -5,11 +5,12 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Policy } from '../../../src/algorithms/policy.ts';
 import { ALGORITHM_NAMES, ALGORITHMS } from '../../../src/algorithms/registry.ts';
 import type { Check, Reservation, Strategy } from '../../../src/sharing/strategy.ts';
 import { ENDLESS_MS } from '../time/endless-window.ts';
+import { eventually } from '../time/eventually.ts';
+import { letTimePass } from '../time/let-time-pass.ts';
 
 // Windows of 10,000 days, aligned to Unix time. The next one starts in 2052, so none ends during a
 // test.
@@ -88,11 +89,11 @@ export function strategyConformance(
       // A token bucket does not refund what it has refilled since, which takes as long to be
       // refilled again.
       const isLater = harness.settlesLater === true || c.policy.algorithm === 'token-bucket';
-      for (let i = 0; isLater && i < 200; i++) {
-        if ((await strategy.peek(c)).remaining === expected) break;
-        await sleep(10);
-      }
-      assert.equal((await strategy.peek(c)).remaining, expected);
+      const assertNow = async (): Promise<true> => {
+        assert.equal((await strategy.peek(c)).remaining, expected);
+        return true;
+      };
+      await (isLater ? eventually(`${expected} units remain`, assertNow) : assertNow());
     };
 
     for (const policy of WINDOWED_POLICIES) {
@@ -252,10 +253,10 @@ export function strategyConformance(
         strategy.settle({ ...c, cost: 2 }, decision, 4);
         await assertRemaining(c, 1);
         await strategy.reset(c);
-        await sleep(2);
+        await letTimePass(2);
         assert.equal((await send(c)).decisions[0]?.remaining, 4);
         strategy.settle(large, decision, 0);
-        await sleep(harness.settlesLater === true ? 50 : 0);
+        await letTimePass(harness.settlesLater === true ? 50 : 0);
         assert.equal((await strategy.peek(c)).remaining, 4);
       });
 
@@ -302,7 +303,7 @@ export function strategyConformance(
       assert.ok(decision?.allowed);
 
       // The charge and the refund find the decision by its time, which must differ from theirs.
-      await sleep(2);
+      await letTimePass(2);
       strategy.settle(login, decision, 1);
       await assertRemaining(login, 0);
       assert.equal((await send(login, other)).allowed, false);
@@ -427,12 +428,10 @@ export function release(
   strategy.settle(c, decision, c.cost);
 }
 
-/** Refunds and releases are asynchronous, so this retries for two seconds. */
-async function eventuallyAllowed(strategy: Strategy, c: Check): Promise<Reservation> {
-  for (let i = 0; ; i++) {
-    const decision = await strategy.reserve([c]);
-    if (decision.allowed) return decision;
-    if (i === 200) assert.fail('the refund or release had no effect');
-    await sleep(10);
-  }
+/** Refunds and releases are asynchronous, so this repeats the check until it is allowed. */
+function eventuallyAllowed(strategy: Strategy, c: Check): Promise<Reservation> {
+  return eventually('the refund or release has an effect', async () => {
+    const reservation = await strategy.reserve([c]);
+    return reservation.allowed && reservation;
+  });
 }

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
+import { systemClock } from '../../../src/base/clock.ts';
 
 export interface DelayProxy extends AsyncDisposable {
   readonly port: number;
@@ -17,7 +18,7 @@ export async function startDelayProxy(port: number, delayMs: number): Promise<De
     sockets.add(from);
     from.on('data', (bytes: Buffer) => {
       if (delayMs === 0) to.write(bytes);
-      else setTimeout(() => to.write(bytes), delayMs);
+      else systemClock.after(delayMs, () => to.write(bytes));
     });
     from.on('close', () => {
       sockets.delete(from);

@@ -3,6 +3,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import type { GenerateKeyPairResult, JWTPayload } from 'jose';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';
+import { systemClock } from '../../../src/base/clock.ts';
 
 export interface Issuer extends AsyncDisposable {
   /** The block `jwt` of a configuration. */
@@ -25,7 +26,7 @@ export interface Issuer extends AsyncDisposable {
 }
 
 /** @param now Unix time in milliseconds */
-export async function startIssuer(now: () => number = Date.now): Promise<Issuer> {
+export async function startIssuer(now: () => number = () => systemClock.now()): Promise<Issuer> {
   const first = await generateKeyPair('ES256');
   let keys: readonly object[] = [];
   const server = createServer((_request, response) => {

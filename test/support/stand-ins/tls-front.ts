@@ -5,6 +5,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { createServer as createTlsServer } from 'node:tls';
+import { systemClock } from '../../../src/base/clock.ts';
 import type { KeyPair } from '../inputs/certificates.ts';
 
 /** The replies are those of the server, after the TLS handshake. */
@@ -160,9 +161,9 @@ class FaultyOutput {
     });
     if (action !== 'delay') return;
 
-    setTimeout(() => {
+    systemClock.after(DELAY_MS, () => {
       this.#held = undefined;
       client.write(Buffer.concat(held), this.#onFailed);
-    }, DELAY_MS);
+    });
   }
 }

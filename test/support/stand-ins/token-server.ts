@@ -1,8 +1,8 @@
 /** An upstream with OpenAI's chat API, whose streams have as many tokens as a test wants. */
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { Random } from '../../../src/base/random.ts';
+import { letTimePass } from '../time/let-time-pass.ts';
 import { startUpstream } from './upstream.ts';
 
 export interface TokenServer extends AsyncDisposable {
@@ -32,7 +32,7 @@ interface ChatRequest {
 }
 
 export async function startTokenServer(options: TokenServerOptions): Promise<TokenServer> {
-  const { length, pause = () => sleep(5) } = options;
+  const { length, pause = () => letTimePass(5) } = options;
   let tokens = 0;
   let streams = 0;
   const upstream = await startUpstream(async (request, response) => {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { letTimePass } from './let-time-pass.ts';
 
 const MAX_STEPS = 1_600;
 /** Lets sockets and timers react to a step. */
@@ -19,7 +19,7 @@ export async function repeatUntil(
   for (let steps = 0; steps < MAX_STEPS; steps++) {
     await step();
     if (isDone()) return;
-    await sleep(PAUSE_MS);
+    await letTimePass(PAUSE_MS);
   }
   assert.fail(`not within ${MAX_STEPS} steps: ${condition}`);
 }

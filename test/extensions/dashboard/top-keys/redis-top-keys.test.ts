@@ -91,7 +91,7 @@ async function finish<T>(clock: VirtualClock, collection: Promise<T>): Promise<T
   }
 }
 
-describe('the busiest keys of a fleet', { concurrency: 3 }, () => {
+describe('the busiest keys of a fleet', () => {
   it('are added up over all instances, and only stored when requested', async () => {
     await using redis = await startRedis();
     const runner = new RedisConnection({

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Clock } from '../../../../src/base/clock.ts';
+import { systemClock } from '../../../../src/base/clock.ts';
 import { StoreError } from '../../../../src/base/errors.ts';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
@@ -19,6 +20,7 @@ import { startRedis } from '../../../support/servers/redis.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
 import { ENDLESS_MS } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
+import { letTimePass } from '../../../support/time/let-time-pass.ts';
 import { PATIENCE_MS } from '../../../support/time/patience.ts';
 import { StoppableClock } from '../../../support/time/stoppable-clock.ts';
 
@@ -97,7 +99,7 @@ async function countOf(counters: HitCounter, ...hits: readonly Hits[]): Promise<
 }
 
 function keyOf({ counter, windowMs }: Hits): string {
-  return `${counter}${(Math.floor(Date.now() / windowMs) * windowMs) / 1_000}`;
+  return `${counter}${(Math.floor(systemClock.now() / windowMs) * windowMs) / 1_000}`;
 }
 
 describe('counters of envoyproxy/ratelimit', () => {
@@ -112,14 +114,14 @@ describe('counters of envoyproxy/ratelimit', () => {
   it('have its keys, and expire up to 5 minutes after their window', async () => {
     await using instance = await instanceOn(addressOf(redis), { keyPrefix: 'compare_' });
     const hits = hitsOf({ counter: 'café_key_', windowMs: 60_000, units: 3 });
-    const startedAt = performance.now();
+    const startedAt = systemClock.monotonic();
     const [counted] = await realClock.whileStopped(() => instance.compatible.add([hits]));
     assert.equal(counted?.count, 3);
     assert.ok((counted?.resetMs ?? 0) > 0 && (counted?.resetMs ?? 0) <= 60_000);
     const [key = ''] = (await redis.cli('KEYS', 'compare_*')).split('\n');
     assert.match(key, /^compare_café_key_\d+$/);
     const lifetime = Number(await redis.cli('TTL', key));
-    const elapsedSeconds = Math.ceil((performance.now() - startedAt) / 1_000);
+    const elapsedSeconds = Math.ceil((systemClock.monotonic() - startedAt) / 1_000);
     assert.ok(lifetime >= 60 - elapsedSeconds && lifetime < 360, `expires in ${lifetime} s`);
   });
 
@@ -184,7 +186,7 @@ describe('counters of envoyproxy/ratelimit', () => {
     await redis.cli('SET', keyOf(bad), 'text');
     for (let n = 1; n <= 5; n++) {
       assert.deepEqual(await countOf(instance.compatible, good, bad, good), [2 * n - 1, n, 2 * n]);
-      await new Promise((resolve) => setTimeout(resolve, 110));
+      await letTimePass(110);
     }
   });
 

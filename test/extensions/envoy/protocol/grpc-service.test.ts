@@ -13,7 +13,7 @@ import type {
   UnaryMethod,
 } from '../../../../src/extensions/envoy/protocol/grpc-service.ts';
 import { GrpcError, grpcService } from '../../../../src/extensions/envoy/protocol/grpc-service.ts';
-import { EchoClient } from '../../../support/clients/grpc.ts';
+import { deadlineIn, EchoClient } from '../../../support/clients/grpc.ts';
 import { request } from '../../../support/clients/http.ts';
 import { RawClient } from '../../../support/clients/raw-http.ts';
 import {
@@ -111,9 +111,9 @@ describe('a gRPC service', { concurrency: true }, () => {
 
   test('knows how long the client waits', async (t) => {
     const client = echo(t, await start(t, { method: (_, timeoutMs) => String(timeoutMs) }));
-    const deadline = Date.now() + PATIENCE_MS;
+    const deadline = deadlineIn(PATIENCE_MS);
     const timeoutMs = Number(await client.unary('', new Metadata(), { deadline }));
-    const leftMs = deadline - Date.now();
+    const leftMs = deadline - deadlineIn(0);
     assert.ok(timeoutMs >= leftMs && timeoutMs <= PATIENCE_MS, `${timeoutMs} ms`);
     assert.equal(await client.unary(''), 'undefined');
   });

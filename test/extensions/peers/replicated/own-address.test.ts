@@ -105,6 +105,8 @@ test('a machine that registers loopback because it has only IPv6 names peers.lis
   assert.equal(warningsOf('10.0.0.1', 'fd00::1'), '');
 });
 
+let startedInstances = 0;
+
 /**
  * Starts an instance that listens on a port, but has found another address. Returns the errors that
  * it has logged.
@@ -121,10 +123,11 @@ async function start(
   const joined = (): void => {
     if (address.port !== port) setImmediate(() => (skippedMs = 5_000));
   };
+  // Instances with the same address are told apart by the time of their start.
+  const startsAt = systemClock.now() + startedInstances++;
   const clock = systemClockWith({
+    now: () => startsAt,
     monotonic: () => systemClock.monotonic() + skippedMs,
-    // Deadlines are longer, because other tests use the CPU.
-    after: (ms, run) => systemClock.after(ms < 1_000 ? ms : 10 * ms, run),
   });
   const peers = { secret: SECRET, listen: `0.0.0.0:${port}`, ...settings };
   const sharing = await createSharing(peers, address, {

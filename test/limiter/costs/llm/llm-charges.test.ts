@@ -119,7 +119,7 @@ async function start(stack: AsyncDisposableStack, limit: object, settings: Setti
   };
 }
 
-describe('charges of LLM calls', { concurrency: true }, () => {
+describe('charges of LLM calls', () => {
   it('a call that times out on a new instance costs little, and is not invoiced', async () => {
     await using stack = new AsyncDisposableStack();
     const redis = { url: stack.use(await startRedis()).url, timeout: PATIENCE };

@@ -1,0 +1,127 @@
+/**
+ * The clock of all `.test.ts` files. Its time passes only while the test has nothing else to do.
+ *
+ * A busy machine can stop a test, or its Redis, for seconds. With the real clock, a timeout then
+ * expires although the reply is on its way, or a window ends between two lines of the test. Longer
+ * timeouts only make this rarer. A virtual clock prevents it, but each test would have to advance
+ * it for every retry and heartbeat of an instance.
+ *
+ * This clock advances by itself, like the paused clock of Tokio (`tokio::time::pause`). Its timers
+ * count **idle time**, in which the event loop waits for input, and no server of the test is
+ * working or stopped by the machine. A timeout therefore expires only if nothing is about to
+ * respond. A timer can be later than a real timer, but never earlier.
+ *
+ * - Without a server, the monotonic time is the idle time, and the wall clock stands still. A test
+ *   that waits for the end of a window fails every time, and needs a virtual clock.
+ * - Redis and etcd keep their real clocks, so both readings are real in a test that has a server.
+ *   Registrations expire on those clocks, so heartbeats must go on while such a test is busy. Its
+ *   timers therefore also count steps: see {@link MIN_STEPS}.
+ *
+ * The state of a server comes from Linux's /proc. On other systems, its delays count as idle time.
+ */
+import type { Clock, Timer } from '../../../src/base/clock.ts';
+import { repeating } from '../../../src/base/clock.ts';
+import { isAnyChildWorking } from '../machine/child.ts';
+
+/**
+ * The wall clock of a test without a server: 2025-06-15T15:06:40Z. It is in the past, so that the
+ * certificates that tests create have not expired.
+ */
+export const STANDING_TIME = 1_750_000_000_000;
+
+/** The event loop wakes up this often. A longer wait was a pause, and counts only as one step. */
+const STEP_MS = 20;
+
+/**
+ * A timer that expires without idle time has waited for at least this many steps. Each step is
+ * another iteration of the event loop, and a request needs far fewer iterations.
+ */
+const MIN_STEPS = 50;
+
+export class IdleClock implements Clock, Disposable {
+  /** Whether the test has a server, whose real clock `now` and `monotonic` then follow. */
+  hasServer = false;
+
+  readonly #stepper = setInterval(() => this.#step(), STEP_MS).unref();
+  /** The number of steps in which the test had a server, and no server was working. */
+  #steps = 0;
+  #idleMs = 0;
+  /** The idle time of the event loop, as Node.js measures it, that has been counted. */
+  #countedUntil = idleTimeOfLoop();
+  #monotonicMs = 0;
+  /** The real and the idle time at the last call of {@link monotonic}. */
+  #lastReading = { realMs: exact(performance.now()), idleMs: 0 };
+
+  now(): number {
+    return this.hasServer ? Date.now() : STANDING_TIME;
+  }
+
+  monotonic(): number {
+    if (!this.hasServer) this.#countIdleTime();
+
+    const reading = { realMs: exact(performance.now()), idleMs: this.#idleMs };
+    const source = this.hasServer ? 'realMs' : 'idleMs';
+    this.#monotonicMs += reading[source] - this.#lastReading[source];
+    this.#lastReading = reading;
+    return this.#monotonicMs;
+  }
+
+  after(ms: number, fn: () => void): Timer {
+    const dueIdleMs = this.#idleMs + this.#uncountedMs() + ms;
+    const dueStep = this.#steps + Math.max(ms / STEP_MS, MIN_STEPS);
+    const fireIfDue = (): void => {
+      this.#countIdleTime();
+      const leftMs = Math.min(dueIdleMs - this.#idleMs, (dueStep - this.#steps) * STEP_MS);
+      if (leftMs > 0) handle = setTimeout(fireIfDue, Math.ceil(leftMs)).unref();
+      else fn();
+    };
+    let handle = setTimeout(fireIfDue, ms).unref();
+    return { cancel: () => clearTimeout(handle) };
+  }
+
+  every(ms: number, fn: () => void): Timer {
+    return repeating(this, ms, fn);
+  }
+
+  endOfIteration(fn: () => void): void {
+    setImmediate(fn);
+  }
+
+  [Symbol.dispose](): void {
+    clearInterval(this.#stepper);
+  }
+
+  #step(): void {
+    const waitedMs = this.#takeUncountedMs();
+    if (isAnyChildWorking()) return;
+    this.#idleMs += waitedMs;
+    if (this.hasServer) this.#steps += 1;
+  }
+
+  #countIdleTime(): void {
+    const waitedMs = this.#takeUncountedMs();
+    if (waitedMs > 0 && !isAnyChildWorking()) this.#idleMs += waitedMs;
+  }
+
+  #takeUncountedMs(): number {
+    const waitedMs = this.#uncountedMs();
+    this.#countedUntil = idleTimeOfLoop();
+    return waitedMs;
+  }
+
+  #uncountedMs(): number {
+    return Math.min(idleTimeOfLoop() - this.#countedUntil, STEP_MS);
+  }
+}
+
+function idleTimeOfLoop(): number {
+  return exact(performance.nodeTiming.idleTime);
+}
+
+/**
+ * Rounds to a binary fraction, with which sums are exact. Two readings of this clock can be equal,
+ * and `(reading + 60_000) - reading` must then not exceed 60 seconds by a rounding error.
+ */
+function exact(ms: number): number {
+  return Math.floor(ms * 1_024) / 1_024;
+}
