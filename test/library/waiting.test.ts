@@ -9,8 +9,8 @@ import type { CallOptions, Limiter } from '../../src/library/types/index.d.ts';
 import { MIDDLEWARE_FRAMEWORKS } from '../support/instances/middleware.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { STANDING_TIME } from '../support/time/idle-clock.ts';
 import { PATIENCE } from '../support/time/patience.ts';
+import { runWallClock } from '../support/time/run-wall-clock.ts';
 
 const ONE_AT_ONCE = { algorithm: 'concurrency', max: 1 } as const;
 const LONG = { wait: '10m' };
@@ -32,9 +32,8 @@ async function orderOf(limiter: Limiter, calls: Record<string, CallOptions>): Pr
 }
 
 describe('a call with wait', () => {
-  it('is admitted when units return', async (t) => {
-    // The library takes no clock, and units return only if the wall clock moves.
-    t.mock.method(systemClock, 'now', () => STANDING_TIME + Math.floor(systemClock.monotonic()));
+  it('is admitted when units return', async () => {
+    using _wallClock = runWallClock();
     const { take } = createLimiter({ rate: '5/100ms' });
 
     const decisions = await Promise.all(Array.from({ length: 15 }, () => take('a', LONG)));

@@ -11,6 +11,7 @@ import type { Check, Reservation, Strategy } from '../../../src/sharing/strategy
 import { ENDLESS_MS } from '../time/endless-window.ts';
 import { eventually } from '../time/eventually.ts';
 import { letTimePass } from '../time/let-time-pass.ts';
+import { runWallClock } from '../time/run-wall-clock.ts';
 
 // Windows of 10,000 days, aligned to Unix time. The next one starts in 2052, so none ends during a
 // test.
@@ -74,13 +75,17 @@ export function strategyConformance(
   describe(`${name} conforms to the contract of a sharing strategy`, () => {
     let harness: Harness;
     let strategy: Strategy;
+    let wallClock: Disposable;
     before(async () => {
+      // Some tests need a refund that is later than its decision.
+      wallClock = runWallClock();
       harness = await make();
       strategy = harness.strategy;
       assert.equal(harness.other !== undefined, twoInstances, 'the contract fits the harness');
       await strategy.start();
     });
     after(async () => {
+      using _wallClock = wallClock;
       await strategy.close();
       await harness.close?.();
     });
