@@ -10,7 +10,7 @@ import { IdleClock } from '../../test/support/time/idle-clock.ts';
 
 /** Must be called before the first test is declared. */
 export function installIdleClock(): void {
-  const clock = new IdleClock();
+  const clock = new IdleClock(watchServers());
   const methods: Clock = {
     now: () => clock.now(),
     monotonic: () => clock.monotonic(),
@@ -19,27 +19,36 @@ export function installIdleClock(): void {
     endOfIteration: (fn) => clock.endOfIteration(fn),
   };
   Object.assign(systemClock, methods);
+}
 
-  // An `import` would come too early for `skipTestsWithoutServers`.
-  const { beforeEach } = process.getBuiltinModule('node:test');
+/** Returns a function that tells whether the current test or hook has a server. */
+function watchServers(): () => boolean {
   let runningTests = 0;
+  // A test may kill its server and start it again, which must not change its clock.
+  let hasTestHadServer = false;
+  const hasServer = (): boolean => hasTestHadServer || hasChildren();
 
   beforeSpawn(() => {
     assert.ok(
-      clock.hasServer || runningTests <= 1,
-      'this server would set the clock of the tests that run at the same time. Start it in a ' +
-        '`before` hook, or move the test to a suite without `concurrency`.',
+      hasServer() || runningTests <= 1,
+      'this server would switch other running tests to the real time of day. Start it in a ' +
+        '`before` hook, or in a test that has neither a parent test nor concurrent tests.',
     );
-    clock.hasServer = true;
+    hasTestHadServer = runningTests > 0;
   });
 
+  // An `import` would copy its functions before `skipTestsWithoutServers` has wrapped them.
+  const { beforeEach } = process.getBuiltinModule('node:test');
   beforeEach(({ signal }) => {
-    // A test may kill its server and start it again, so only the next test stops the wall clock.
-    if (runningTests === 0) clock.hasServer = hasChildren();
     runningTests += 1;
+    hasTestHadServer = hasServer();
+
     // Unlike `afterEach`, the signal also reports the end of a test that has skipped itself.
     signal.addEventListener('abort', () => {
       runningTests -= 1;
+      if (runningTests === 0) hasTestHadServer = false;
     });
   });
+
+  return hasServer;
 }

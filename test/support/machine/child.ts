@@ -73,7 +73,7 @@ export function hasEnded(child: ChildProcess): boolean {
 export function freeze(child: ChildProcess): void {
   if (frozen.has(child)) return;
 
-  // Whatever else has stopped the child will continue it, which would end this stop too.
+  // If something else has stopped the child, its SIGCONT would also undo this SIGSTOP.
   blockUntil(child, 'continue', (state) => state !== 'T');
   frozen.add(child);
   child.kill('SIGSTOP');

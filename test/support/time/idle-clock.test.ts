@@ -3,7 +3,7 @@
  * imitated by blocking it, and a pause of Redis by a signal of which the helpers do not know.
  */
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
+import { before, describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { sleep, systemClock } from '../../../src/base/clock.ts';
 import { request } from '../clients/http.ts';
@@ -60,6 +60,11 @@ describe('the clock of a test with Redis', () => {
 });
 
 describe('the clock of a test without a server', () => {
+  let timeInHook = 0;
+  before(() => {
+    timeInHook = systemClock.now();
+  });
+
   it('has no timeout while the process is paused', async () => {
     await using upstream = await startUpstream((_, response) => {
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, PAUSE_MS);
@@ -92,6 +97,6 @@ describe('the clock of a test without a server', () => {
 
   it('has a wall clock that stands still, also after a test with Redis', async () => {
     await letTimePass(5);
-    assert.equal(systemClock.now(), STANDING_TIME);
+    assert.deepEqual([timeInHook, systemClock.now()], [STANDING_TIME, STANDING_TIME]);
   });
 });

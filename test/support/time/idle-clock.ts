@@ -18,6 +18,8 @@
  *   timers therefore also count steps: see {@link MIN_STEPS}.
  *
  * The state of a server comes from Linux's /proc. On other systems, its delays count as idle time.
+ * So does the work of other threads, such as reading a file, and of a child process that
+ * `spawnOwned` has not started. A server in an endless loop stops all timers.
  */
 import type { Clock, Timer } from '../../../src/base/clock.ts';
 import { repeating } from '../../../src/base/clock.ts';
@@ -33,16 +35,13 @@ export const STANDING_TIME = 1_750_000_000_000;
 const STEP_MS = 20;
 
 /**
- * A timer that expires without idle time has waited for at least this many steps. Each step is
- * another iteration of the event loop, and a request needs far fewer iterations.
+ * In a busy test with a server, a timer expires without idle time, but only after at least this
+ * many steps. Each step is another iteration of the event loop, and a request needs far fewer.
  */
 const MIN_STEPS = 50;
 
-export class IdleClock implements Clock, Disposable {
-  /** Whether the test has a server, whose real clock `now` and `monotonic` then follow. */
-  hasServer = false;
-
-  readonly #stepper = setInterval(() => this.#step(), STEP_MS).unref();
+export class IdleClock implements Clock {
+  readonly #hasServer: () => boolean;
   /** The number of steps in which the test had a server, and no server was working. */
   #steps = 0;
   #idleMs = 0;
@@ -52,15 +51,21 @@ export class IdleClock implements Clock, Disposable {
   /** The real and the idle time at the last call of {@link monotonic}. */
   #lastReading = { realMs: exact(performance.now()), idleMs: 0 };
 
+  /** @param hasServer tells whether the current test has a server, and so needs the real time */
+  constructor(hasServer: () => boolean) {
+    this.#hasServer = hasServer;
+    setInterval(() => this.#step(), STEP_MS).unref();
+  }
+
   now(): number {
-    return this.hasServer ? Date.now() : STANDING_TIME;
+    return this.#hasServer() ? Date.now() : STANDING_TIME;
   }
 
   monotonic(): number {
-    if (!this.hasServer) this.#countIdleTime();
+    if (!this.#hasServer()) this.#countIdleTime();
 
     const reading = { realMs: exact(performance.now()), idleMs: this.#idleMs };
-    const source = this.hasServer ? 'realMs' : 'idleMs';
+    const source = this.#hasServer() ? 'realMs' : 'idleMs';
     this.#monotonicMs += reading[source] - this.#lastReading[source];
     this.#lastReading = reading;
     return this.#monotonicMs;
@@ -87,15 +92,11 @@ export class IdleClock implements Clock, Disposable {
     setImmediate(fn);
   }
 
-  [Symbol.dispose](): void {
-    clearInterval(this.#stepper);
-  }
-
   #step(): void {
     const waitedMs = this.#takeUncountedMs();
     if (isAnyChildWorking()) return;
     this.#idleMs += waitedMs;
-    if (this.hasServer) this.#steps += 1;
+    if (this.#hasServer()) this.#steps += 1;
   }
 
   #countIdleTime(): void {
