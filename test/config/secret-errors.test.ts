@@ -89,7 +89,8 @@ describe('the error for a typo beside a literal secret', () => {
     [`redis: { url: redis://a, password "${SHORT}: a" }`, 'f:1:26: unknown key (write a colon'],
     [`admin: { tokens: { ci=${LONG} } }`, 'f:1:20: this is not a name with a value'],
     [`admin: { tokens: { ${LONG} } }`, 'f:1:20: this is not a name with a value'],
-    [`admin: { token: "\${TOKEN:${LONG}}" }`, 'f:1:17: ${TOKEN:…} is not a valid reference'],
+    [`admin: { token: "\${TOKEN:${LONG}}" }`, 'f:1:17: this value has an invalid reference'],
+    [`redis: { url: redis://a, password: "a\${${SHORT}" }`, 'f:1:36: this value has an invalid'],
     [`redis: { url: "redis://:${SHORT}@\${HOST}" }`, 'f:1:15: "…${HOST}" has an invalid value'],
     [
       `etcd: { endpoints: ["http://bob:a/${SHORT}@a"], keyPrefix: a }`,

@@ -119,7 +119,8 @@ export function wrongKind(node: Node, setting: Setting): ErrorDescription {
 
 /**
  * Describes a reference to an environment variable that cannot be replaced by a value. In a secret,
- * only its name is quoted, because the rest may be a default with a typo: `${TOKEN:secret}`.
+ * an invalid reference is not quoted. It may have a default with a typo, as in `${TOKEN:secret}`,
+ * or be the rest of a password that contains `${`.
  */
 export function badReference(
   failure: Extract<Substitution, { kind: 'unset' | 'syntax' }>,
@@ -134,11 +135,12 @@ export function badReference(
     };
   }
 
-  const { reference } = failure;
-  const shown = isSecret ? reference.replace(/^(\$\{\w*\W-?).+/s, '$1…}') : reference;
+  const message = isSecret
+    ? 'this value has an invalid reference to an environment variable'
+    : `${shorten(failure.reference)} is not a valid reference to an environment variable`;
   return {
     code: 'env-syntax',
-    message: `${shorten(shown)} is not a valid reference to an environment variable`,
+    message,
     hint:
       `use \${NAME}, \${NAME:-default} without braces or quotes in the default, ` +
       `or $\${ for a literal \${`,

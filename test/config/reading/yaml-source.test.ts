@@ -136,7 +136,7 @@ test('an error does not show a default, which may be secret', () => {
   ]) {
     const errors = load(`redis:\n  url: ${written}\n`, {});
     assert.ok(Array.isArray(errors));
-    assert.match(String(errors), /R:-…\}/);
+    assert.match(String(errors), /R:-…\}|has an invalid reference/);
     assert.doesNotMatch(String(errors), /hunter2/);
   }
 });
