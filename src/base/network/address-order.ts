@@ -22,7 +22,7 @@ export class AddressOrder {
    * Whether another attempt is due without a pause. This is only true in the first pass through the
    * addresses, so that a new instance starts connected, and later retries cost one attempt each.
    */
-  get hasUntriedAddress(): boolean {
+  get mayRetryImmediately(): boolean {
     return this.#skips < Math.min(this.#addressCount, MAX_IMMEDIATE_ATTEMPTS);
   }
 

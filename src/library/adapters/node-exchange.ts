@@ -52,7 +52,7 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
 
 /**
  * Settles when the response has been sent, or the client has left. Permits, refunds and entries in
- * queues depend on it, so it must also settle if a client keeps the response from emitting events.
+ * queues depend on it, so it must also settle if the response never emits `finish` or `close`.
  */
 function endOf(request: NodeRequest, response: ServerResponse): Promise<void> {
   const { upgrade, socket, stream, httpVersionMajor } = request;

@@ -215,7 +215,7 @@ export class SlotMapFinder {
     if (socket !== undefined || !this.#configured.includes(address)) return false;
 
     const order = this.#options.lookups.orderOf(formatAddress(address));
-    return order.skip() && order.hasUntriedAddress;
+    return order.skip() && order.mayRetryImmediately;
   }
 
   #recordFailure(address: Address, error: unknown): RedisFailure | undefined {
@@ -277,6 +277,7 @@ export class SlotMapFinder {
     } catch {
       // The failure of the primary is already reported, and the next cross-check asks another node.
     } finally {
+      // Also after a reply, so that the next cross-check asks another node behind the name.
       this.#skipAddress({ address });
       this.#isCrossChecking = false;
     }

@@ -51,7 +51,7 @@ for (const [count, expected] of [
     const addresses = Array.from({ length: count }, (_, i) => `192.0.2.${i}`);
     const countAttempts = (): number => {
       firstOf(order, ...addresses);
-      return order.skip() && order.hasUntriedAddress ? 1 + countAttempts() : 1;
+      return order.skip() && order.mayRetryImmediately ? 1 + countAttempts() : 1;
     };
     assert.deepEqual([countAttempts(), countAttempts()], [expected, 1]);
   });
@@ -63,7 +63,7 @@ it('stops trying without a pause if each answer has new addresses', () => {
     firstOf(order, `192.0.2.${i}`, `198.51.100.${i}`);
     order.skip();
   }
-  assert.equal(order.hasUntriedAddress, false);
+  assert.equal(order.mayRetryImmediately, false);
 });
 
 it('forgets an address that has left the name, because a new server may get it', () => {

@@ -74,8 +74,8 @@ const MS_PER_SECOND = 1_000;
 /**
  * The calls that Sluice needs, through etcd's JSON API. Each may be executed twice without harm.
  * Therefore, a call whose connection or token has become invalid is sent again, to the next
- * endpoint. After a timeout, the next call uses the next endpoint. If a name has an IP address that
- * has not been tried yet, a call is also sent again after a timeout.
+ * endpoint. After a timeout, the next call uses the next endpoint. In the first pass through the IP
+ * addresses of a name, a call is also sent again after a timeout.
  *
  * All methods throw StoreError: SLUICE_STORE_TIMEOUT, _CONNECTION or _REPLY, with a message that
  * begins with `etcd: `.
@@ -169,10 +169,10 @@ export class EtcdClient {
       } catch (error) {
         const reason =
           error instanceof StoreError ? error : failure('SLUICE_STORE_CONNECTION', reasonOf(error));
-        const hasUntriedAddress = reason.code !== 'SLUICE_STORE_REPLY' && this.#leave(session);
+        const mayRetryImmediately = reason.code !== 'SLUICE_STORE_REPLY' && this.#leave(session);
         // etcd 3.5 closes the connection if the token is invalid (etcd#20332).
         if (reason.code === 'SLUICE_STORE_CONNECTION') this.#authToken = undefined;
-        if (hasUntriedAddress) continue;
+        if (mayRetryImmediately) continue;
         if (reason.code === 'SLUICE_STORE_CONNECTION' && attempts <= this.#access.endpoints.length)
           continue;
 
@@ -184,15 +184,15 @@ export class EtcdClient {
 
   /**
    * Closes a session that has failed, unless it has been replaced. The name of an endpoint can
-   * stand for all members, so its next session starts with another IP address. Returns whether the
-   * name has an address that has not been tried yet.
+   * stand for all members, so its next session starts with another IP address. Returns whether to
+   * try that address immediately.
    */
   #leave(session: Session): boolean {
     if (session !== this.#session) return false;
 
     this.close();
     const order = this.#lookups.orderOf(session.endpoint);
-    return order.skip() && order.hasUntriedAddress;
+    return order.skip() && order.mayRetryImmediately;
   }
 
   /** A server that rejects an expired certificate often closes the connection without a reason. */
