@@ -90,7 +90,20 @@ describe('the error for a typo beside a literal secret', () => {
     [`admin: { tokens: { ci=${LONG} } }`, 'f:1:20: this is not a name with a value'],
     [`admin: { tokens: { ${LONG} } }`, 'f:1:20: this is not a name with a value'],
     [`admin: { token: "\${TOKEN:${LONG}}" }`, 'f:1:17: this value has an invalid reference'],
-    [`redis: { url: redis://a, password: "a\${${SHORT}" }`, 'f:1:36: this value has an invalid'],
+    [`redis: { url: redis://a, password: "a\${${SHORT}!}" }`, 'f:1:36: this value has an'],
+    [
+      `limits: { a: { rate: 1/1m, overrides: [{ key: a, sk_${LONG}: 5/1m }] } }`,
+      'f:1:50: unknown key (valid keys here:',
+    ],
+    [
+      `redis: { url: rediss://a, tls: { cert: a, key: LS0tLS1CRUdJTiBQ${LONG} } }`,
+      'f:1:48: this is the content of a PEM file',
+    ],
+    [`tracing: { endpoint: "a/b?key=${SHORT}" }`, 'f:1:22: "a/b?***" is not the URL'],
+    [
+      `jwt: { jwks: "htps://a?key=${SHORT}", issuer: a, audience: a }`,
+      'f:1:14: this value is not a URL',
+    ],
     [`redis: { url: "redis://:${SHORT}@\${HOST}" }`, 'f:1:15: "…${HOST}" has an invalid value'],
     [
       `etcd: { endpoints: ["http://bob:a/${SHORT}@a"], keyPrefix: a }`,
@@ -112,6 +125,7 @@ describe('the error for a typo beside a literal secret', () => {
 describe('the error for a typo in an ordinary setting', () => {
   for (const [line, quoted] of [
     [`redis: { url: redis://a, pasword: ${SHORT} }`, '"pasword" (did you mean "password"?)'],
+    ['ipv6prefix: 56', 'unknown key "ipv6prefix"'],
     ['log: { level:debug }', 'unknown key "level:debug"'],
     ['block: [192.0.2.256]', '"192.0.2.256" is not an address block'],
     ['block: [2001:db8::1/32]', '"2001:db8::1/32" has host bits set'],

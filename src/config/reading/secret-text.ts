@@ -10,6 +10,12 @@ import { isSecretType } from '../value-types.ts';
 /** A reference as errors show it, which is without its default. */
 const SHOWN_REFERENCE = /(\$\{\w+(?::-…)?\})/;
 
+/** These characters show that YAML has not separated a key from its value. */
+const SEPARATOR = /[:="']/;
+
+/** A word of at least 12 characters with a digit. No setting has such a name. */
+const LIKE_AN_API_KEY = /^(?=.*\d)[\w+/.-]{12,}$/;
+
 /** Returns whether a setting is a secret value, or a list of secret values. */
 export function isSecretValue(setting: Setting): boolean {
   if (setting.kind === 'list') return isSecretValue(setting.entry);
@@ -17,8 +23,9 @@ export function isSecretValue(setting: Setting): boolean {
 }
 
 /**
- * Returns whether a key in `parent` may contain a secret: the parent holds secrets, and YAML has
- * not separated the key from its value.
+ * Returns whether a key in `parent` may contain a secret: the parent holds secrets, and the key
+ * is not a plausible name. Either YAML has not separated it from its value, or the file has an API
+ * key in place of a setting: `sk_live_4eC39H: 500/1m`.
  *
  * @param value a node, or null if no colon follows the key
  */
@@ -27,7 +34,8 @@ export function mayContainSecret(
   value: unknown,
   parent: SectionSetting | MapSetting,
 ): boolean {
-  if (isNode(value) && !/[:="']/.test(key)) return false;
+  const isApiKey = parent.kind === 'section' && LIKE_AN_API_KEY.test(key);
+  if (isNode(value) && !SEPARATOR.test(key) && !isApiKey) return false;
 
   const children = parent.kind === 'map' ? [parent.entry] : Object.values(parent.settings);
   return parent.secret === true || children.some(isSecretValue);
