@@ -11,11 +11,15 @@ const ABBREVIATION = /^(?!UTC$|GMT$)(?:[A-Z]{2,3}|[A-Z]{2}[SD]T)$/;
 
 /** The zones that people usually mean by an abbreviation. */
 const USUAL_MEANINGS: readonly (readonly [abbreviation: RegExp, zone: string])[] = [
-  [/^BST$/, 'Europe/London'],
+  [/^(?:BST|GB)$/, 'Europe/London'],
   [/^WES?T$/, 'Europe/Lisbon'],
   [/^EES?T$/, 'Europe/Athens'],
   [/^IST$/, 'Asia/Kolkata'],
   [/^JST$/, 'Asia/Tokyo'],
+  [/^SGT$/, 'Asia/Singapore'],
+  [/^(?:KST|ROK)$/, 'Asia/Seoul'],
+  [/^PRC$/, 'Asia/Shanghai'],
+  [/^NZ(?:[SD]T)?$/, 'Pacific/Auckland'],
   [/^AE[SD]?T$/, 'Australia/Sydney'],
   [/^E[SD]?T$/, 'America/New_York'],
   [/^C[SD]?T$/, 'America/Chicago'],
@@ -31,7 +35,7 @@ export function readTimeZone(name: string, shown: string): ParseResult<string> {
   const upperCase = name.toUpperCase();
   if (ABBREVIATION.test(upperCase)) {
     const meaning = USUAL_MEANINGS.find(([abbreviation]) => abbreviation.test(upperCase));
-    const message = `${shown} is an abbreviation, which can stand for several time zones`;
+    const message = `${shown} is an abbreviation, and many abbreviations are ambiguous`;
     const hint = meaning === undefined ? HINT : `use a name such as ${meaning[1]}`;
     return { error: { code: 'bad-text', message, hint } };
   }

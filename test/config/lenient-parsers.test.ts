@@ -21,7 +21,7 @@ describe('a time zone', () => {
       ['PDT', 'America/Los_Angeles'],
       ['CEST', 'Europe/Berlin'],
       ['ART', 'Europe/Berlin'],
-      ['NZ', 'Europe/Berlin'],
+      ['NZ', 'Pacific/Auckland'],
     ] as const) {
       const error = errorOf('timeZone', abbreviation);
       assert.match(error, /is an abbreviation/, abbreviation);
@@ -59,6 +59,13 @@ describe('the IPv4 address in a URL', () => {
         assert.notEqual(errorOf(type, `${scheme}://${host}`), '', `${type} ${host}`);
       }
     }
+  });
+
+  it('is named as the cause, because the URL looks correct', () => {
+    for (const type of ['server', 'etcdUrl', 'collector'] as const) {
+      assert.match(errorOf(type, 'http://192.168.001.010:3000'), /four decimal parts/, type);
+    }
+    assert.match(errorOf('redisUrl', 'redis://127.1'), /four decimal parts/);
   });
 
   it('is not confused with other hosts', () => {
