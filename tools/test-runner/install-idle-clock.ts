@@ -21,7 +21,7 @@ export function installIdleClock(): void {
   Object.assign(systemClock, methods);
 }
 
-/** Returns a function that tells whether the current test or hook has a server. */
+/** Returns a function that checks whether the current test or hook has a server. */
 function watchServers(): () => boolean {
   let runningTests = 0;
   // A test may kill its server and start it again, which must not change its clock.

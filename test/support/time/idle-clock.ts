@@ -51,7 +51,7 @@ export class IdleClock implements Clock {
   /** The real and the idle time at the last call of {@link monotonic}. */
   #lastReading = { realMs: exact(performance.now()), idleMs: 0 };
 
-  /** @param hasServer tells whether the current test has a server, and so needs the real time */
+  /** @param hasServer returns whether the current test has a server, and so needs the real time */
   constructor(hasServer: () => boolean) {
     this.#hasServer = hasServer;
     setInterval(() => this.#step(), STEP_MS).unref();

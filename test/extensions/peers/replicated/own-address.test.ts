@@ -123,7 +123,7 @@ async function start(
   const joined = (): void => {
     if (address.port !== port) setImmediate(() => (skippedMs = 5_000));
   };
-  // Instances with the same address are told apart by the time of their start.
+  // The time of its start distinguishes an instance from another with the same address.
   const startsAt = systemClock.now() + startedInstances++;
   const clock = systemClockWith({
     now: () => startsAt,
