@@ -3,10 +3,8 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { it } from 'node:test';
 import { promisify } from 'node:util';
-import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
+import { DnsServer, NAME_SERVER, usingNameServer } from '../../support/stand-ins/dns-server.ts';
 
-/** Used by this test only. */
-const NAME_SERVER = '127.0.53.9';
 /** Looks up each argument four times, and prints the names that are gone. */
 const PROGRAM = `
   import { lookup } from 'node:dns/promises';

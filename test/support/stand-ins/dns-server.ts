@@ -16,6 +16,12 @@ const SERVER_FAILURE = 2;
 const NAME_ERROR = 3;
 const HEADER_BYTES = 12;
 
+/**
+ * A loopback address for a name server on port 53, which is the only port of `resolv.conf`. It is
+ * derived from the process ID, so that two runs of the tests can share a machine.
+ */
+export const NAME_SERVER = `127.53.${(process.pid >> 7) % 256}.${1 + (process.pid % 128)}`;
+
 /** A DNS server for one test. It answers A, AAAA and SRV queries over UDP (RFC 1035, 2782). */
 export class DnsServer {
   /** Addresses by name, or `name:port` for SRV records. Other names do not exist. */

@@ -14,13 +14,11 @@ import { silentLogger } from '../../../../src/base/logger.ts';
 import { DnsDiscovery } from '../../../../src/extensions/peers/discovery/dns-discovery.ts';
 import { withoutLinux, withoutRoot } from '../../../support/machine/machine.ts';
 import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
-import { DnsServer } from '../../../support/stand-ins/dns-server.ts';
+import { DnsServer, NAME_SERVER } from '../../../support/stand-ins/dns-server.ts';
 import { errorLogOf } from '../../../support/stand-ins/error-log.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const PROCESS = join(import.meta.dirname, 'dns-process.ts');
-/** Used by this test only. */
-const NAME_SERVER = '127.0.53.7';
 
 function withoutNamespaces(): string | false {
   return spawnSync('unshare', ['-m', 'true']).status === 0 ? false : 'needs mount namespaces';
