@@ -3,22 +3,54 @@
  * directly, so a default of the helpers would not reach them, and a test could bypass it.
  */
 import assert from 'node:assert/strict';
+import { realpathSync } from 'node:fs';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { getCallSites } from 'node:util';
 import type { Clock } from '../../src/base/clock.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { beforeSpawn, hasChildren } from '../../test/support/machine/child.ts';
 import { IdleClock } from '../../test/support/time/idle-clock.ts';
 
+/**
+ * The timers of these files renew what Redis or etcd ends in real time, so they must not wait for
+ * idle time. Otherwise, the instances of a busy test would miscount each other, or lose permits.
+ */
+const RENEWING_FILES = [
+  '../../src/redis/heartbeat.ts',
+  '../../src/sharing/remote/permits.ts',
+  '../../src/extensions/peers/discovery/registry-discovery.ts',
+  '../../src/extensions/peers/leaders/candidates/registered-candidates.ts',
+].map((path) => pathToFileURL(realpathSync(join(import.meta.dirname, path))).href);
+
 /** Must be called before the first test is declared. */
 export function installIdleClock(): void {
-  const clock = new IdleClock(watchServers());
+  const hasServer = watchServers();
+  const clock = new IdleClock(hasServer);
+  const realClock: Clock = Object.getPrototypeOf(systemClock);
+  const clockOfCaller = (): Clock => {
+    if (!hasServer()) return clock;
+
+    const [_thisFunction, _method, caller] = getCallSites(3);
+    return RENEWING_FILES.includes(caller?.scriptName ?? '') ? realClock : clock;
+  };
+
   const methods: Clock = {
     now: () => clock.now(),
     monotonic: () => clock.monotonic(),
-    after: (ms, fn) => clock.after(ms, fn),
-    every: (ms, fn) => clock.every(ms, fn),
+    after: (ms, fn) => clockOfCaller().after(ms, fn),
+    every: (ms, fn) => clockOfCaller().every(ms, fn),
     endOfIteration: (fn) => clock.endOfIteration(fn),
   };
   Object.assign(systemClock, methods);
+
+  // Libraries time out this way, such as jose when it downloads keys.
+  AbortSignal.timeout = (ms) => {
+    const controller = new AbortController();
+    const message = 'The operation was aborted due to timeout';
+    clock.after(ms, () => controller.abort(new DOMException(message, 'TimeoutError')));
+    return controller.signal;
+  };
 }
 
 /** Returns a function that checks whether the current test or hook has a server. */

@@ -6,7 +6,9 @@ import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { sleep, systemClock } from '../../../src/base/clock.ts';
+import { heartbeatIntervalMs } from '../../../src/redis/fleet-timing.ts';
 import { request } from '../clients/http.ts';
+import { startInProcess } from '../instances/app.ts';
 import { withoutLinux } from '../machine/machine.ts';
 import { startRedis } from '../servers/redis.ts';
 import { startUpstream } from '../stand-ins/upstream.ts';
@@ -20,6 +22,10 @@ const PAUSE_MS = 3 * TIMEOUT_MS;
 function inTime<T>(work: Promise<T>): Promise<T> {
   const timeout = sleep(systemClock, TIMEOUT_MS).then(() => Promise.reject(new Error('timeout')));
   return Promise.race([work, timeout]);
+}
+
+function pause(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
 /** Returns the time of the machine, which the tests of this file compare with their clock. */
@@ -50,6 +56,26 @@ describe('the clock of a test with Redis', () => {
     await reply;
   });
 
+  it('sends heartbeats in real time, because Redis ends a registration in real time', async () => {
+    await using redis = await startRedis();
+    await using _app = await startInProcess({
+      redis: { url: redis.url },
+      routes: [{ respond: {} }],
+    });
+    const registration = () =>
+      redis.cli('ZRANGE', 'sluice:{fleet}:instances', '0', '0', 'WITHSCORES');
+    const before = await eventually(
+      'it is registered',
+      async () => (await registration()) || false,
+    );
+
+    pause(heartbeatIntervalMs(1));
+    // The timer fires in the next iteration, and its call is written at the end of another one.
+    for (let i = 0; i < 3; i++) await nextIteration();
+
+    assert.notEqual(await registration(), before);
+  });
+
   it('has the time of day of Redis, also after its crash', async () => {
     await using redis = await startRedis();
     const [seconds] = (await redis.cli('TIME')).split('\n');
@@ -67,12 +93,23 @@ describe('the clock of a test without a server', () => {
 
   it('has no timeout while the process is paused', async () => {
     await using upstream = await startUpstream((_, response) => {
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, PAUSE_MS);
+      pause(PAUSE_MS);
       void nextIteration().then(() => response.end());
     });
 
     const { status } = await inTime(request({ port: upstream.port }));
     assert.equal(status, 200);
+  });
+
+  it('has no timeout of a library while the process is paused', async () => {
+    // biome-ignore lint/plugin: the test stands in for a library
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
+    pause(PAUSE_MS);
+    for (let i = 0; i < 3; i++) await nextIteration();
+    assert.equal(signal.aborted, false);
+
+    await letTimePass(2 * TIMEOUT_MS);
+    assert.equal(signal.reason.name, 'TimeoutError');
   });
 
   it('runs timers in their order while nothing happens, and never early', async () => {

@@ -14,8 +14,8 @@
  * - Without a server, the monotonic time is the idle time, and the wall clock stands still. A test
  *   that waits for the end of a window fails every time, and needs a virtual clock.
  * - Redis and etcd keep their real clocks, so both readings are real in a test that has a server.
- *   Registrations expire on those clocks, so heartbeats must go on while such a test is busy. Its
- *   timers therefore also count steps: see {@link MIN_STEPS}.
+ *   An instance must still reconnect and recover while such a test sends requests nonstop. Its
+ *   timers therefore also count steps: see {@link MIN_STEPS}. Heartbeats do not use this clock.
  *
  * The state of a server comes from Linux's /proc. On other systems, its delays count as idle time.
  * So does the work of other threads, such as reading a file, and of a child process that
