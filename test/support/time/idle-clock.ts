@@ -40,8 +40,14 @@ const STEP_MS = 20;
  */
 const MIN_STEPS = 50;
 
+interface PendingTimer {
+  readonly dueIdleMs: number;
+}
+
 export class IdleClock implements Clock {
   readonly #hasServer: () => boolean;
+  /** The timers that have neither fired nor been canceled, in the order of their creation. */
+  readonly #pending = new Set<PendingTimer>();
   /** The number of steps in which the test had a server, and no server was working. */
   #steps = 0;
   #idleMs = 0;
@@ -72,16 +78,37 @@ export class IdleClock implements Clock {
   }
 
   after(ms: number, fn: () => void): Timer {
-    const dueIdleMs = this.#idleMs + this.#uncountedMs() + ms;
+    const timer = { dueIdleMs: this.#idleMs + this.#uncountedMs() + ms };
     const dueStep = this.#steps + Math.max(ms / STEP_MS, MIN_STEPS);
     const fireIfDue = (): void => {
       this.#countIdleTime();
-      const leftMs = Math.min(dueIdleMs - this.#idleMs, (dueStep - this.#steps) * STEP_MS);
-      if (leftMs > 0) handle = setTimeout(fireIfDue, Math.ceil(leftMs)).unref();
-      else fn();
+      const leftMs = Math.min(timer.dueIdleMs - this.#idleMs, (dueStep - this.#steps) * STEP_MS);
+      if (leftMs > 0 || this.#hasDueTimerBefore(timer)) {
+        handle = setTimeout(fireIfDue, Math.max(1, Math.ceil(leftMs))).unref();
+        return;
+      }
+      this.#pending.delete(timer);
+      fn();
     };
     let handle = setTimeout(fireIfDue, ms).unref();
-    return { cancel: () => clearTimeout(handle) };
+    this.#pending.add(timer);
+    return {
+      cancel: () => {
+        this.#pending.delete(timer);
+        clearTimeout(handle);
+      },
+    };
+  }
+
+  /** After a pause, several timers can be due, and Node.js may wake up a later one first. */
+  #hasDueTimerBefore(timer: PendingTimer): boolean {
+    if (timer.dueIdleMs > this.#idleMs) return false;
+
+    let first: PendingTimer | undefined;
+    for (const each of this.#pending) {
+      if (first === undefined || each.dueIdleMs < first.dueIdleMs) first = each;
+    }
+    return first !== timer;
   }
 
   every(ms: number, fn: () => void): Timer {
