@@ -13,7 +13,7 @@ const SHOWN_REFERENCE = /(\$\{\w+(?::-…)?\})/;
 /** These characters show that YAML has not separated a key from its value. */
 const SEPARATOR = /[:="']/;
 
-/** A word of at least 12 characters with a digit. No setting has such a name. */
+/** Matches a word of at least 12 characters with a digit, which is rarely a mistyped setting. */
 const LIKE_AN_API_KEY = /^(?=.*\d)[\w+/.-]{12,}$/;
 
 /** Returns whether a setting is a secret value, or a list of secret values. */
