@@ -129,14 +129,14 @@ test('a default with a reference or quotes is an error', () => {
 });
 
 test('an error does not show a default, which may be secret', () => {
-  for (const written of [
-    '${R:-redis://:hunter2@host:99999}',
-    '${1R:-hunter2}',
-    '${R:-hunter2${B}}',
-  ]) {
+  for (const [written, expected] of [
+    ['${R:-redis://:hunter2@host:99999}', /R:-…\}/],
+    ['${1R:-hunter2}', /this value has an invalid reference/],
+    ['${R:-hunter2${B}}', /this value has an invalid reference/],
+  ] as const) {
     const errors = load(`redis:\n  url: ${written}\n`, {});
     assert.ok(Array.isArray(errors));
-    assert.match(String(errors), /R:-…\}|has an invalid reference/);
+    assert.match(String(errors), expected);
     assert.doesNotMatch(String(errors), /hunter2/);
   }
 });
