@@ -7,11 +7,17 @@ import type { FleetResult, LimitsRun } from './counts.ts';
 import { FLEETS, LIMIT } from './fleets.ts';
 import { formatRange, resultsOf } from './tables.ts';
 
+interface Product {
+  readonly name: string;
+  readonly fleet: { readonly title: string };
+}
+
 interface Chart {
   readonly heading: string;
   /** What the bars count. */
   readonly metric: string;
   readonly ideal: number;
+  readonly products: readonly Product[];
   readonly count: (result: FleetResult) => number;
   /** The lines below the bars, which explain the results of the other proxies. */
   readonly notes: readonly string[];
@@ -25,18 +31,20 @@ interface Bar {
   readonly label: string;
 }
 
-const PRODUCTS = [
+const WITH_REDIS: readonly Product[] = [
   { name: 'Sluice', fleet: FLEETS.sluice },
   { name: 'Envoy', fleet: FLEETS.envoyLocal },
   { name: 'Traefik', fleet: FLEETS.traefik },
-  { name: 'nginx', fleet: FLEETS.nginxDivided },
 ];
+/** nginx has no Redis in this comparison, so the charts of a failover leave it out. */
+const NGINX: Product = { name: 'nginx', fleet: FLEETS.nginxDivided };
 
 const CHARTS: readonly Chart[] = [
   {
     heading: 'A flood while Redis is healthy',
     metric: 'Requests allowed in its busiest 60 seconds',
     ideal: LIMIT,
+    products: [...WITH_REDIS, NGINX],
     count: ({ healthy }) => healthy.floodBusiestMinute,
     notes: [
       'Fixed windows and buckets allow this by design.',
@@ -47,6 +55,7 @@ const CHARTS: readonly Chart[] = [
     heading: 'A flood during a Redis failover',
     metric: 'Requests allowed, out of 800',
     ideal: LIMIT,
+    products: WITH_REDIS,
     count: ({ failover }) => failover.newFloodAllowed,
     notes: [
       'Envoy falls back to a bucket in each instance.',
@@ -57,11 +66,9 @@ const CHARTS: readonly Chart[] = [
     heading: 'An honest client in that failover',
     metric: 'Failed requests, out of 95 on one connection',
     ideal: 0,
+    products: WITH_REDIS,
     count: ({ failover }) => failover.nearLimitFailed,
-    notes: [
-      'nginx has no Redis here, so each instance',
-      'always allows only a third of the limit.',
-    ],
+    notes: ['Failing closed also rejects honest requests.'],
   },
 ];
 
@@ -101,8 +108,8 @@ export function describePicture(runs: readonly LimitsRun[]): string {
   return `Three bar charts. ${descriptions.join(' ')}`;
 }
 
-function barsOf({ count }: Chart, runs: readonly LimitsRun[]): Bar[] {
-  return PRODUCTS.map(({ name, fleet }) => {
+function barsOf({ products, count }: Chart, runs: readonly LimitsRun[]): Bar[] {
+  return products.map(({ name, fleet }) => {
     const counts = resultsOf(runs, fleet.title).map(count);
     return { name, value: Math.max(...counts), label: formatRange(counts, 0) };
   });

@@ -140,6 +140,13 @@ it('the picture and its text alternative show a range if the runs differ', () =>
   assert.match(describePicture(runs), /out of 800: Sluice 100 to 200, .* The ideal is 100\./);
 });
 
+it('only the chart without a failure shows nginx, which has no Redis', () => {
+  const [healthy = '', ...failovers] = describePicture([runWith(1)]).split('The ideal is');
+
+  assert.match(healthy, /nginx/);
+  assert.doesNotMatch(failovers.join(''), /nginx/);
+});
+
 it('the published runs support the notes in the picture, and the sentence below it', () => {
   const { sluice, envoyLocal, traefik, nginxDivided } = FLEETS;
   for (const run of readPublishedLimits()) {
