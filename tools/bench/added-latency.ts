@@ -1,7 +1,7 @@
 /** The table of how much longer a client waits with each proxy than without a proxy. */
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { PUBLISHED_FILES } from './published.ts';
 import type { Results } from './results.ts';
 import { median } from './results.ts';
 import { LATENCY_SCENARIO } from './scenarios.ts';
@@ -9,11 +9,11 @@ import { LATENCY_SCENARIO } from './scenarios.ts';
 const QUANTILES = ['p50Ms', 'p99Ms'] as const;
 /** The chance that the true median is below its 95% confidence interval, and that it is above. */
 const TAIL_PROBABILITY = 0.025;
-const PAGE = join(import.meta.dirname, '../../docs/concepts/latency.md');
+const PAGE = PUBLISHED_FILES.suite;
 /** Invisible link definitions enclose the generated table. */
 const TABLE = /(?<=^\[latency-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[latency-end\]: )/m;
 
-/** Puts the table of the run in a JSON file into the page about latency. */
+/** Puts the table of the run in a JSON file into the README of the suite. */
 export function publishAddedLatency(file: string): void {
   const table = formatAddedLatency(JSON.parse(readFileSync(file, 'utf8')));
   const page = readFileSync(PAGE, 'utf8');

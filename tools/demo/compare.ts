@@ -1,6 +1,6 @@
 /**
- * Measures the table at the top of the guide that compares the sharing strategies. It takes the
- * configuration and the queries from that guide.
+ * Produces the traffic for the picture in the guide that compares the sharing strategies, and
+ * prints the results. It takes the configuration and the queries from that guide.
  */
 import assert from 'node:assert/strict';
 import { randomInt, randomUUID } from 'node:crypto';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { configOf } from '../../support/docs/guide.ts';
-import { codeOf, ROOT, readPage, readRecipe } from '../../support/docs/markdown.ts';
+import { ROOT, readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
@@ -61,20 +61,6 @@ function readGuideQueries(): string[] {
   const blocks = readPage(GUIDE).blocks.filter(({ info }) => info === 'promql');
   return blocks.map(({ text }) => text);
 }
-
-describe(`the example result in ${GUIDE}`, () => {
-  it('has every strategy, with an excess of four times its missed denials', () => {
-    const { rows } = readPage(GUIDE);
-    assert.deepEqual(rows.map(([name]) => codeOf(name)).sort(), [...STRATEGIES, 'local'].sort());
-
-    for (const [name, missed = '', excess = ''] of rows) {
-      // Prometheus extrapolates rates by up to one scrape, which is 3% of the run.
-      const expected = Number.parseFloat(excess) / 4;
-      const tolerance = 0.03 * Math.abs(expected) + 0.2;
-      assert.ok(Math.abs(Number.parseFloat(missed) - expected) <= tolerance, name);
-    }
-  });
-});
 
 describe(GUIDE, () => {
   const resources = new AsyncDisposableStack();

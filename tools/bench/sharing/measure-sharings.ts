@@ -1,6 +1,7 @@
 /**
  * Plays scenarios of the lab on real instances, with a new fleet for each sharing strategy and
- * round. The routes respond by themselves, so no upstream competes for the CPU.
+ * round. Ordinary traffic gives the decision time and the messages, and floods then give the
+ * excess. The routes respond by themselves, so no upstream competes for the CPU.
  */
 import assert from 'node:assert/strict';
 import { mkdirSync } from 'node:fs';
@@ -17,14 +18,21 @@ import { buildBundles } from '../../build.ts';
 import type { DecidedRequest } from '../../lab/accuracy.ts';
 import { accuracyOf, isAllowed } from '../../lab/accuracy.ts';
 import { scenarioWorkload } from '../../lab/scenarios.ts';
-import type { Workload } from '../../lab/workload.ts';
 import { describeMachine } from '../machine.ts';
 import { cpuMicroseconds } from '../process.ts';
 import { writeResults } from '../results.ts';
 import type { FleetTotals } from './fleet-totals.ts';
 import { readTotals } from './fleet-totals.ts';
-import type { Measured, ScenarioName, Sharing, SharingSample } from './sharing-results.ts';
-import { formatDetails, INSTANCES, runOf, SCENARIO_NAMES, SHARINGS } from './sharing-results.ts';
+import type {
+  FloodName,
+  FloodResult,
+  ScenarioRun,
+  Sharing,
+  SharingSample,
+  TrafficCost,
+} from './sharing-results.ts';
+import { floodRunsOf, INSTANCES, SHARINGS, trafficRunOf } from './sharing-results.ts';
+import { formatDetails } from './tables.ts';
 
 const DIST = join(import.meta.dirname, '../../../.cache/bench-dist/');
 const WARM_UP_MS = 8_000;
@@ -33,6 +41,8 @@ const WARM_UP = { rate: '5/1s', clients: 200, connections: 2 };
 /** After the warm-up, V8 finishes compiling and the counters expire. */
 const REST_MS = 3_000;
 const IDLE_MS = 4_000;
+/** Before each flood, the fleet finishes the work that the previous requests have caused. */
+const PAUSE_MS = 250;
 /** Replicas delay no reply, and would only compete for the CPU. The timeout is Redis' default. */
 const CLUSTER = { primaries: 3, replicas: 0, nodeTimeoutMs: 15_000 };
 
@@ -43,28 +53,35 @@ interface Fleet {
   readonly cpu: () => number;
 }
 
+interface SentRequest extends DecidedRequest {
+  /** How long after its planned time the request was sent. */
+  readonly lagMs: number;
+}
+
 /** Writes all samples to `file`, and prints a table. Sets the exit code 1 after a fallback. */
 export async function measureSharings(rounds: number, file: string): Promise<void> {
   await buildBundles(DIST);
   mkdirSync(dirname(file), { recursive: true });
 
   const samples: SharingSample[] = [];
-  for (let seed = 1; seed <= rounds; seed++) {
+  for (let round = 1; round <= rounds; round++) {
     for (const sharing of SHARINGS) {
-      process.stderr.write(`round ${seed}: ${sharing}\n`);
-      samples.push(...(await measureFleet(sharing, seed)));
+      process.stderr.write(`round ${round}: ${sharing}\n`);
+      samples.push(await measureFleet(sharing, round));
       writeResults(file, { machine: describeMachine(), samples });
     }
   }
   process.stdout.write(`${formatDetails(samples)}\n`);
-  if (samples.some(({ measured }) => measured.fallbacks > 0)) process.exitCode = 1;
+  if (samples.some(({ fallbacks }) => fallbacks > 0)) process.exitCode = 1;
 }
 
-async function measureFleet(sharing: Sharing, seed: number): Promise<SharingSample[]> {
-  const workloadOf = (name: ScenarioName) => scenarioWorkload(name, runOf(name, sharing, seed));
+async function measureFleet(sharing: Sharing, round: number): Promise<SharingSample> {
+  const trafficRun = trafficRunOf(sharing, round);
   const limits = [
     { name: 'warm-up', settings: { rate: WARM_UP.rate } },
-    ...SCENARIO_NAMES.map((name) => ({ name, settings: workloadOf(name).settings })),
+    ...['many', 'flood'].map((name) => {
+      return { name, settings: scenarioWorkload(name, trafficRun).settings };
+    }),
   ];
   await using cluster = sharing === 'redis' ? await startRedisCluster(CLUSTER) : undefined;
   const redisNodes = cluster?.nodes ?? [];
@@ -104,17 +121,14 @@ async function measureFleet(sharing: Sharing, seed: number): Promise<SharingSamp
   };
   await warmUp(fleet);
 
-  const cpuBefore = fleet.cpu();
-  await sleep(IDLE_MS);
-  const idleCores = (fleet.cpu() - cpuBefore) / 1_000 / IDLE_MS;
+  const before = await fleet.totals();
+  const traffic = await measureTraffic(fleet, trafficRun);
+  const fast = await measureFloods(fleet, 'fast', floodRunsOf('fast', sharing, round));
+  const slow = await measureFloods(fleet, 'slow', floodRunsOf('slow', sharing, round));
+  const fallbacks = (await fleet.totals()).fallbacks - before.fallbacks;
 
-  const samples: SharingSample[] = [];
-  for (const scenario of SCENARIO_NAMES) {
-    const measured = await measureScenario(fleet, scenario, workloadOf(scenario), idleCores);
-    samples.push({ scenario, sharing, seed, measured });
-  }
   await Promise.all(fleet.pools.map((pool) => pool.close()));
-  return samples;
+  return { sharing, round, traffic, floods: { fast, slow }, fallbacks };
 }
 
 /** Sends requests as fast as the fleet responds, so that V8 compiles their path. */
@@ -122,7 +136,9 @@ async function warmUp({ pools, totals }: Fleet): Promise<void> {
   const endsAt = performance.now() + WARM_UP_MS;
   let sent = 0;
   const drive = async (pool: Pool): Promise<void> => {
-    while (performance.now() < endsAt) await statusOf(pool, 'warm-up', sent++ % WARM_UP.clients);
+    while (performance.now() < endsAt) {
+      await statusOf(pool, 'warm-up', `client-${sent++ % WARM_UP.clients}`);
+    }
   };
   await Promise.all(
     pools.flatMap((pool) => Array.from({ length: WARM_UP.connections }, () => drive(pool))),
@@ -131,71 +147,93 @@ async function warmUp({ pools, totals }: Fleet): Promise<void> {
   await sleep(REST_MS);
 }
 
-async function measureScenario(
-  fleet: Fleet,
-  name: ScenarioName,
-  { events, policy, durationMs }: Workload,
-  idleCores: number,
-): Promise<Measured> {
+async function measureTraffic(fleet: Fleet, run: ScenarioRun): Promise<TrafficCost> {
+  const idleFrom = fleet.cpu();
+  await sleep(IDLE_MS);
+  const idleCores = (fleet.cpu() - idleFrom) / 1_000 / IDLE_MS;
+
+  const { events } = scenarioWorkload(run.scenario, run);
+  const target = { limit: run.scenario, keyPrefix: 'client' };
   const preceding = events.filter(({ at }) => at < 0);
-  const fills = await replay(fleet, name, preceding, preceding[0]?.at ?? 0);
+  await replay(fleet, target, preceding, preceding[0]?.at ?? 0);
 
   // A scrape takes CPU time, so both scrapes are outside of the measurement of CPU time.
   const scrapedAt = performance.now();
   const before = await fleet.totals();
   const fromMs = performance.now();
   const cpuBefore = fleet.cpu();
-  const requests = await replay(fleet, name, events.slice(preceding.length), 0);
+  const requests = await replay(fleet, target, events.slice(preceding.length), 0);
   const busyMicros = fleet.cpu() - cpuBefore - idleCores * (performance.now() - fromMs) * 1_000;
   const seconds = (performance.now() - scrapedAt) / 1_000;
   const after = await fleet.totals();
+  assert(requests.every(isAllowed), `${run.sharing} has denied a client within its limit`);
 
-  const ofClients = Map.groupBy([...fills, ...requests], ({ client }) => client).values();
-  const reference = { policy, epoch: Math.round(performance.timeOrigin), fromMs };
-  const accuracies = Array.from(ofClients, (ofClient) => accuracyOf(ofClient, reference));
   return {
-    allowedPerSecond: (1_000 * requests.filter(isAllowed).length) / durationMs,
-    excess: Math.max(...accuracies.map(({ excess }) => excess)),
-    falseDenials: accuracies.reduce((sum, { missing }) => sum + missing, 0) / requests.length,
-    fallbacks: (after.fallbacks - before.fallbacks) / requests.length,
-    messagesPerSecond: (after.messages - before.messages) / seconds,
-    bytesPerSecond: (after.bytes - before.bytes) / seconds,
     p50Ms: latencyMs(before, after, 0.5),
     p99Ms: latencyMs(before, after, 0.99),
+    messagesPerSecond: (after.messages - before.messages) / seconds,
+    bytesPerSecond: (after.bytes - before.bytes) / seconds,
     idleCores,
     microsPerRequest: busyMicros / requests.length,
   };
 }
 
+/** Plays the floods one after the other, each with an API key that the fleet has not seen. */
+async function measureFloods(
+  fleet: Fleet,
+  name: FloodName,
+  runs: readonly ScenarioRun[],
+): Promise<FloodResult[]> {
+  const results: FloodResult[] = [];
+  for (const run of runs) {
+    const { events, policy } = scenarioWorkload(run.scenario, run);
+    const target = { limit: run.scenario, keyPrefix: `${name}-${run.seed}` };
+    await sleep(PAUSE_MS);
+
+    const fromMs = performance.now();
+    const requests = await replay(fleet, target, events, 0);
+    const sendingMs = Math.max(...requests.map(({ sentAt }) => sentAt)) - fromMs;
+    const reference = { policy, epoch: Math.round(performance.timeOrigin), fromMs };
+    results.push({
+      excess: accuracyOf(requests, reference).excess,
+      sentPerSecond: (1_000 * requests.length) / sendingMs,
+      maxLagMs: Math.max(...requests.map(({ lagMs }) => lagMs)),
+    });
+  }
+  return results;
+}
+
 /** Sends each request at its time, without waiting for responses. The time `fromMs` is now. */
 async function replay(
   { pools }: Fleet,
-  name: ScenarioName,
+  { limit, keyPrefix }: { limit: string; keyPrefix: string },
   events: readonly HistoryEvent[],
   fromMs: number,
-): Promise<DecidedRequest[]> {
+): Promise<SentRequest[]> {
   const offsetMs = performance.now() - fromMs;
-  const requests: Promise<DecidedRequest>[] = [];
-  const send = async (pool: Pool, client: number): Promise<DecidedRequest> => {
+  const requests: Promise<SentRequest>[] = [];
+  const send = async (pool: Pool, client: number, dueAt: number): Promise<SentRequest> => {
     const sentAt = performance.now();
-    const status = await statusOf(pool, name, client);
+    const status = await statusOf(pool, limit, `${keyPrefix}-${client}`);
     const decision = status === 200 ? {} : { response: { status } };
-    return { client, units: 1, sentAt, decidedAt: performance.now(), decision };
+    const decidedAt = performance.now();
+    return { client, units: 1, sentAt, decidedAt, decision, lagMs: sentAt - dueAt };
   };
   for (const event of events) {
-    assert(event.do === 'request', `the scenario ${name} has a failure`);
+    assert(event.do === 'request', `the scenario ${limit} has a failure`);
     const pool = pools[event.on];
     assert(pool !== undefined, `there is no instance ${event.on}`);
 
-    const waitMs = offsetMs + event.at - performance.now();
+    const dueAt = offsetMs + event.at;
+    const waitMs = dueAt - performance.now();
     if (waitMs > 0) await sleep(waitMs);
-    requests.push(send(pool, event.client));
+    requests.push(send(pool, event.client, dueAt));
   }
   return Promise.all(requests);
 }
 
-async function statusOf(pool: Pool, limit: string, client: number): Promise<number> {
-  const headers = { 'x-api-key': `client-${client}` };
+async function statusOf(pool: Pool, limit: string, apiKey: string): Promise<number> {
+  const headers = { 'x-api-key': apiKey };
   const { statusCode, body } = await pool.request({ method: 'GET', path: `/${limit}`, headers });
   await body.dump();
   assert(statusCode === 200 || statusCode === 429, `an instance responded with ${statusCode}`);

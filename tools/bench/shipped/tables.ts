@@ -51,6 +51,8 @@ const LATENCY_ROWS: readonly Row[] = [
   P99,
   ['p99.9, ms', 1, ({ latency }) => latency?.p999Ms],
   ['p99 of the first 15 seconds, ms', 1, ({ latency }) => latency?.startP99Ms],
+];
+const DECISION_ROWS: readonly Row[] = [
   ['median decision time, ms', 2, ({ decisionTime }) => decisionTime?.p50Ms],
   ['p99 of the decision time, ms', 2, ({ decisionTime }) => decisionTime?.p99Ms],
 ];
@@ -67,8 +69,14 @@ const COST_ROWS: readonly Row[] = [
   ],
 ];
 
-/** Returns a table with a column for each contestant, and a paragraph that describes the runs. */
-export function formatShipped(results: ShippedResults): string {
+/**
+ * Returns a table with a column for each contestant, and a paragraph that describes the runs.
+ * `latencyRows` selects the rows that the steady load has in addition to its costs.
+ */
+export function formatShipped(
+  results: ShippedResults,
+  latencyRows: readonly Row[] = [...LATENCY_ROWS, ...DECISION_ROWS],
+): string {
   const runs = countedRuns(results);
   const ids = (Object.keys(TITLES) as ContestantId[]).filter((id) =>
     runs.some((run) => run.id === id),
@@ -83,7 +91,7 @@ export function formatShipped(results: ShippedResults): string {
   };
 
   const isSteady = results.load === 'steady';
-  const rows = [...(isSteady ? LATENCY_ROWS : [THROUGHPUT]), ...COST_ROWS];
+  const rows = [...(isSteady ? latencyRows : [THROUGHPUT]), ...COST_ROWS];
   const table = [
     [isSteady ? 'at 1,000 requests/s' : 'at full load', ...ids.map((id) => TITLES[id])],
     ['---', ...ids.map(() => '---:')],
@@ -170,11 +178,17 @@ export function showRange(values: readonly number[], digits: number): string {
   return `${show(median(values))} (${show(Math.min(...values))} to ${show(Math.max(...values))})`;
 }
 
-/** Returns a page with the table between its markers. The runs of `--before` are left out. */
+/**
+ * Returns a page with the table between its markers. The table leaves out the runs of `--before`,
+ * and the decision time, which the pages take from the benchmark of sharing strategies.
+ */
 export function withShipped(page: string, results: ShippedResults): string {
   assert(GENERATED.test(page), 'the page needs [shipped-start] and [shipped-end]');
   const runs = results.runs.filter(({ id }) => id !== 'before');
-  return page.replace(GENERATED, () => `\n${formatShipped({ ...results, runs })}\n\n`);
+  return page.replace(
+    GENERATED,
+    () => `\n${formatShipped({ ...results, runs }, LATENCY_ROWS)}\n\n`,
+  );
 }
 
 /** Writes results of the steady load into latency.md, and of full load into benchmarks.md. */

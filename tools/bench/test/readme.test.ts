@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { readPage } from '../../../test/support/docs/markdown.ts';
-import { filesWithSharings } from '../sharing/published-sharings.ts';
+import { filesWithSharings, readPublishedSharings } from '../sharing/published-sharings.ts';
+import type { TrafficCost } from '../sharing/sharing-results.ts';
 import { SHARINGS } from '../sharing/sharing-results.ts';
 
 const NUMBER = /\d+(?:[.,]\d+)*/g;
@@ -30,26 +31,36 @@ function rowsOf(path: string): Map<string, string[]> {
   return new Map(rows.map(([, first = '', ...rest]) => [first, rest.slice(0, -1)]));
 }
 
-it('the table of the README shows the measurements, the simulation and the fleet sizes', () => {
-  const shown = rowsOf('README.md');
-  const measured = rowsOf('tools/bench/README.md');
+it('the page on sharing recommends the same fleet sizes as the guide to sizing', () => {
+  const shown = rowsOf('docs/concepts/sharing.md');
   const sizes = rowsOf('docs/guides/size-a-fleet.md');
-  const lab = readPage('docs/concepts/sharing.md').text.matchAll(/^([a-z-]+) .* % +([\d.]+) % /gm);
-  const simulated = new Map(Array.from(lab, ([, name, excess]) => [name, Number(excess)]));
 
-  for (const [column, sharing] of SHARINGS.entries()) {
-    const medianOf = (row: string) => measured.get(row)?.[column]?.replace(/ \(.*/, '');
-    const rounded = Number(simulated.get(sharing)?.toPrecision(1));
-
-    assert.deepEqual(shown.get(`\`${sharing}\``)?.slice(1, -1), [
-      `${medianOf('`many`: median decision time, ms')} ms`,
-      rounded === 0 ? '0%' : `about ${rounded}%`,
-      `up to ${sizes.get(`\`${sharing}\``)?.[0]}`,
-    ]);
+  for (const name of SHARINGS.map((sharing) => `\`${sharing}\``)) {
+    assert.equal(shown.get(name)?.[1], `up to ${sizes.get(name)?.[0]}`);
   }
 });
 
-it('the tables of sharing strategies show the stored measurements', () => {
+it('the time that a client saves without Redis is the measured difference', () => {
+  const added = rowsOf('tools/bench/README.md');
+  const medianOf = (proxy: string) => Number.parseFloat(added.get(proxy)?.[0] ?? '');
+  const savedMs = medianOf('Sluice, one Redis') - medianOf('Sluice, mesh');
+
+  for (const path of ['README.md', 'docs/concepts/latency.md']) {
+    assert.ok(readPage(path).text.includes(`roughly ${savedMs.toFixed(1)} ms`), path);
+  }
+});
+
+it('gossip sends the fewest messages and the most bytes, as the README says', () => {
+  for (const round of Map.groupBy(readPublishedSharings(), ({ round }) => round).values()) {
+    const sortedBy = (cost: keyof TrafficCost) =>
+      round.toSorted((a, b) => a.traffic[cost] - b.traffic[cost]).map(({ sharing }) => sharing);
+
+    assert.equal(sortedBy('messagesPerSecond').at(0), 'gossip');
+    assert.equal(sortedBy('bytesPerSecond').at(-1), 'gossip');
+  }
+});
+
+it('the chart and the tables of sharing strategies show the stored measurements', () => {
   for (const [path, text] of filesWithSharings()) {
     assert.equal(readFileSync(path, 'utf8'), text, `${path}: see npm run bench -- publish`);
   }

@@ -96,3 +96,12 @@ it('a page gets the table between its markers, without the other checkout', () =
   assert.equal(page, `A\n\n[shipped-start]: #\n\n${table}\n\n[shipped-end]: #\n\nB\n`);
   assert.equal(withShipped(page, results), page);
 });
+
+it('the terminal shows the decision time, but a page does not', () => {
+  const results: ShippedResults = { ...resultsOf(run('sluice', 0, 300)), load: 'steady' };
+  const page = withShipped('[shipped-start]: #\n\n[shipped-end]: #\n', results);
+
+  assert.match(formatShipped(results), /decision time/);
+  assert.match(page, /median, ms/);
+  assert.doesNotMatch(page, /decision time/);
+});
