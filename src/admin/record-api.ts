@@ -35,8 +35,8 @@ export const Outcome = Type.Object({
   warning: Type.Optional(
     Type.String({
       description:
-        'Present if the change was stored, but has no effect or will not survive a restart. ' +
-        'Explains why.',
+        'Present if the change was stored, but has no effect, has a surprising effect, or will ' +
+        'not survive a restart. Explains why.',
     }),
   ),
 });
@@ -120,11 +120,13 @@ export function responsesOf(result: TObject) {
 /**
  * Logs each stored change with the name of the token `by` which it was made, and saves the records.
  * A failed save and a record without effect are only warnings, because the changes are stored.
+ * @param otherWarnings what the route has to say about the changes
  */
 export async function logAndSave(
   deps: AdminDeps,
   by: string | undefined,
   changes: readonly RecordChange[],
+  otherWarnings: readonly string[] = [],
 ): Promise<Static<typeof Outcome>> {
   const { saveRecords, logger, clock } = deps;
   const withoutEffect: string[] = [];
@@ -142,6 +144,7 @@ export async function logAndSave(
   const more = withoutEffect.length - 1;
   if (more > 0)
     warnings.push(`${more} more ${more === 1 ? 'record has' : 'records have'} a warning`);
+  warnings.push(...otherWarnings);
 
   const failure = await saveRecords();
   const unsaved = 'the change applies, but will not survive a restart unless a later save succeeds';

@@ -1,5 +1,5 @@
 /**
- * Explains why a stored record has no effect now. Such a record is not refused, because a record
+ * Explains why a stored record is of no use now. Such a record is not refused, because a record
  * may precede its configuration, and one expired customer must not make an import fail.
  */
 import type { Clock } from '../base/clock.ts';
@@ -21,8 +21,24 @@ export function whyWithoutEffect(
   if (change.value === null) return undefined;
   if (hasExpired(change.value, clock)) return 'expires is in the past, so the record has ended';
   if (change.kind === 'override') return undefined;
-  if (change.kind === 'customer') return whyCustomerIsUnused(change.client, change.value, config);
-  return whyClientIsNotFound(change, config);
+  if (change.kind !== 'customer') return whyClientIsNotFound(change, config);
+
+  const { client, value } = change;
+  const denials = config.limits.values().map((limit) => whyTeamIsRequired(value, limit));
+  return whyCustomerIsUnused(client, value, config) ?? denials.find(Boolean);
+}
+
+/** Returns an explanation if a limit denies the requests of a customer because it has no team. */
+export function whyTeamIsRequired({ team }: Customer, limit: LimitConfig): string | undefined {
+  const { name, key, mode, whenMissing } = limit;
+  const needsTeam = key.some((sources) => sources.every(({ kind }) => kind === 'customer'));
+  const isDenied = team === undefined && needsTeam && whenMissing === 'deny' && mode !== 'shadow';
+  if (!isDenied) return undefined;
+
+  return (
+    `the customer has no team, so it is denied wherever the limit "${name}" applies ` +
+    '(give it a team, as with sluice customer set --team)'
+  );
 }
 
 function whyCustomerIsUnused(

@@ -20,9 +20,11 @@ const LIMITS = {
   team: { key: 'customer:team', rate: '1/1mo' },
 };
 
+/** Each limit has a route of its own, so that no limit keeps an override from taking effect. */
 function start(limits: object = LIMITS, settings: object = {}) {
-  const other = { match: { path: '/other' }, respond: {}, limits: Object.keys(limits) };
-  return startShop({ ...SHOP, limits, routes: [other, ...SHOP.routes], ...settings });
+  const routeOf = (name: string) => ({ match: { path: `/${name}` }, respond: {}, limits: [name] });
+  const routes = [...Object.keys(limits).map(routeOf), ...SHOP.routes];
+  return startShop({ ...SHOP, limits, routes, ...settings });
 }
 
 type Instance = Awaited<ReturnType<typeof start>>;

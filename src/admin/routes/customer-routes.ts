@@ -16,6 +16,7 @@ import { ProblemError } from '../../http/problems/problem-error.ts';
 import { isCredential } from '../../request/credential-sources.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
+import { customerWarnings } from '../customer-warnings.ts';
 import { refuseLabelAsKey } from '../label-checks.ts';
 import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
@@ -107,7 +108,8 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
       return value;
     });
     await orUnavailable(update);
-    const outcome = await logAndSave(deps, by, [{ kind: 'customer', client, value }]);
+    const warnings = customerWarnings(client, undefined, value, deps);
+    const outcome = await logAndSave(deps, by, [{ kind: 'customer', client, value }], warnings);
     return { client, ...value, ...outcome };
   });
 }
@@ -162,7 +164,9 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
       throw new ProblemError({ status: 404, detail: 'there is no such customer' });
     });
     const { before, after } = await orUnavailable(update);
-    const outcome = await logAndSave(deps, by, [{ kind: 'customer', client, value: after }]);
+    const change = { kind: 'customer', client, value: after } as const;
+    const warnings = customerWarnings(client, before, after, deps);
+    const outcome = await logAndSave(deps, by, [change], warnings);
     return { before, after, ...outcome };
   });
 }

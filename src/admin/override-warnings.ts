@@ -1,0 +1,190 @@
+/**
+ * Warns of the two surprises of an override. It replaces all rates of its key, so `20/1s` in place
+ * of `[10/1s, 1000/1mo]` also lifts the monthly quota. And it changes only one limit, so `1000/1m`
+ * for an API key still stops at the `300/1m` of a limit by IP address on the same route.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { HASHED } from '../base/text/key-format.ts';
+import type { Rate } from '../base/vocabulary/rates.ts';
+import { formatRate, parseRate } from '../base/vocabulary/rates.ts';
+import type { Config, KeySource, LimitConfig } from '../config/config.ts';
+import { datedRate, withAlternatives } from '../config/config.ts';
+import type { Exception } from '../config/lower-limits.ts';
+import { allowsLess, countsOnlyFailures, ignoresCustomers } from '../config/lower-limits.ts';
+import { ownerLookup, teamIn } from '../customers/key-owners.ts';
+import type { OverrideId, OverrideRecord } from '../customers/records/record.ts';
+import type { PlanNumbers } from '../limiter/compiling/plan.ts';
+import { hashLong } from '../request/keys/key-hash.ts';
+import { escapeValue } from '../request/keys/key-text.ts';
+import type { AdminDeps } from './admin-deps.ts';
+
+/** The key that gets an override. */
+interface OverriddenKey {
+  readonly limit: LimitConfig;
+  /** The ID of the key. */
+  readonly key: string;
+  /** The team of the customer whom the key names. */
+  readonly teamOfOwner: string | undefined;
+  /** The plans in the records of its customers. `undefined` stands for a customer without one. */
+  readonly plans: readonly (string | undefined)[];
+}
+
+/**
+ * Returns the warnings about a new override. They do not contain its key.
+ * @param before the record that the override has replaced
+ */
+export function overrideWarnings(
+  { limit: name, key }: OverrideId,
+  before: OverrideRecord | undefined,
+  after: OverrideRecord,
+  deps: AdminDeps,
+): string[] {
+  const limit = deps.config().limits.get(name);
+  // A reload may just have removed the limit.
+  if (limit === undefined) return [];
+
+  const overridden = describeKey(limit, key, deps);
+  const granted = { unlimited: after.unlimited === true, rates: ratesOfRecord(after, limit) };
+
+  // The new rates are compared with the lasting ones. An earlier temporary override is ignored,
+  // because the operator may be correcting it.
+  const permanent = before?.expires === undefined ? before : undefined;
+  const lasting = possibleRates(limit, key, permanent, overridden.plans, deps).flat();
+
+  return [
+    ...droppedWindows(lasting, granted.rates),
+    ...limitsBeside(limit, deps.config()).flatMap((other) =>
+      lowerRate(other, overridden, granted, deps),
+    ),
+  ];
+}
+
+function describeKey(limit: LimitConfig, key: string, { records }: AdminDeps): OverriddenKey {
+  const owner = ownerLookup(limit.key, records)(key);
+  const team = teamIn(key, limit.key);
+  const ofTeam = team === undefined ? [] : records.plansOfTeam(team);
+  return {
+    limit,
+    key,
+    teamOfOwner: owner?.team,
+    plans: ofTeam.length > 0 ? ofTeam : [owner?.plan],
+  };
+}
+
+/** Returns one warning if the new rates lack a window of the earlier rates. */
+function droppedWindows(before: readonly Rate[], after: readonly Rate[]): string[] {
+  // An override without a rate sets something else, such as `unlimited`.
+  if (after.length === 0) return [];
+
+  const windows = new Set(after.map(({ windowMs }) => windowMs));
+  const dropped = new Set(before.filter(({ windowMs }) => !windows.has(windowMs)).map(formatRate));
+  if (dropped.size === 0) return [];
+
+  const verb = dropped.size === 1 ? 'applies' : 'apply';
+  return [
+    `${[...dropped].join(' and ')} no longer ${verb}, because an override replaces ` +
+      'all rates of its key (list each rate that should apply)',
+  ];
+}
+
+/** Returns one warning if another limit certainly allows the same requests less. */
+function lowerRate(
+  other: LimitConfig,
+  overridden: OverriddenKey,
+  granted: Exception,
+  deps: AdminDeps,
+): string[] {
+  const key = keyIn(other, overridden);
+  if (key === undefined && !ignoresCustomers(other)) return [];
+
+  const record = key === undefined ? undefined : deps.records.overrideOf(other.name, key);
+  const lowerByPlan = possibleRates(other, key, record, overridden.plans, deps).map((rates) =>
+    rates.find((rate) => allowsLess(rate, granted)),
+  );
+  const [lower] = lowerByPlan;
+  if (lower === undefined || lowerByPlan.includes(undefined)) return [];
+
+  const scope = key === undefined ? ' for each IP address' : '';
+  return [
+    `the limit "${other.name}" on the same route still allows only ${formatRate(lower)}${scope} ` +
+      '(raise that limit, too)',
+  ];
+}
+
+/** Lists the other enforced limits that count the same units of all requests on a common route. */
+function limitsBeside(limit: LimitConfig, { routes, limits }: Config): LimitConfig[] {
+  if (limit.mode === 'shadow') return [];
+
+  const withSameCost = withAlternatives(routes).flatMap((route) => {
+    const own = route.limits.find(({ name }) => name === limit.name);
+    if (own === undefined) return [];
+
+    return route.limits.flatMap(({ name, cost }) => {
+      const other = limits.get(name);
+      const isSame = isDeepStrictEqual(cost ?? other?.cost, own.cost ?? limit.cost);
+      return other !== undefined && other !== limit && isSame ? [other] : [];
+    });
+  });
+  return [...new Set(withSameCost)].filter(
+    (other) =>
+      other.mode !== 'shadow' &&
+      other.match.length + other.except.length === 0 &&
+      (countsOnlyFailures(limit) || !countsOnlyFailures(other)),
+  );
+}
+
+/** Returns the key in another limit that all requests with the overridden key have, if any. */
+function keyIn(other: LimitConfig, { limit, key, teamOfOwner }: OverriddenKey): string | undefined {
+  if (isDeepStrictEqual(other.key, limit.key)) return key;
+
+  const source = firstSourceOf(other);
+  if (source === undefined) return undefined;
+  if (source.kind === 'global') return 'global';
+
+  // Only the values of a later source have a prefix, such as `ip=`.
+  const isFromFirstSource = HASHED.test(key) || !key.includes('=');
+  if (isFromFirstSource && isDeepStrictEqual(source, firstSourceOf(limit))) return key;
+
+  const countsTeam = source.kind === 'customer' && teamOfOwner !== undefined;
+  return countsTeam ? hashLong(escapeValue(teamOfOwner)) : undefined;
+}
+
+/** Returns `undefined` if the key of the limit has several parts. */
+function firstSourceOf({ key }: LimitConfig): KeySource | undefined {
+  return key.length === 1 ? key[0]?.[0] : undefined;
+}
+
+/**
+ * Returns the lists of rates that a limit may apply to a key. There are several if the plan depends
+ * on the request. A list is empty if the key is unlimited or denied.
+ *
+ * @param key is undefined if it depends on the request
+ * @param record the override from the admin API, which takes precedence over everything else
+ */
+function possibleRates(
+  limit: LimitConfig,
+  key: string | undefined,
+  record: OverrideRecord | undefined,
+  plans: OverriddenKey['plans'],
+  { keys }: AdminDeps,
+): (readonly Rate[])[] {
+  const ratesOf = ({ unlimited, deny, rates = [] }: PlanNumbers = {}): readonly Rate[] => {
+    if (unlimited || deny) return [];
+    return rates.length === 0 ? limit.rates : rates;
+  };
+  if (record !== undefined) return [ratesOf({ ...record, rates: ratesOfRecord(record, limit) })];
+
+  const inFile = key === undefined ? undefined : keys().configuredOverrideOf(limit.name, key);
+  if (inFile !== undefined) return [ratesOf(inFile)];
+
+  // A claim or a header can name any plan for a customer whose record has none.
+  const fromRequest = limit.plan === undefined ? [] : [...limit.plans.values()];
+  return plans
+    .flatMap((plan) => (plan === undefined ? [undefined, ...fromRequest] : [limit.plans.get(plan)]))
+    .map(ratesOf);
+}
+
+function ratesOfRecord({ rate = [] }: OverrideRecord, limit: LimitConfig): Rate[] {
+  const parsed = [rate].flat().flatMap((text) => parseRate(text) ?? []);
+  return parsed.map((each) => datedRate(each, limit));
+}
