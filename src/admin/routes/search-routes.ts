@@ -12,7 +12,9 @@ import { unknownLimit } from './limit-routes.ts';
 const Search = Type.Object(
   {
     text: Type.String({
-      description: 'A label or a part of it, a plain key, a hash, an IP address or `source=value`.',
+      description:
+        'A label or a part of it, a plain key, a hash, an IP address, `source=value`, or the ' +
+        'parts of a key with commas between them.',
       maxLength: 8192,
     }),
     limit: Type.Optional(LimitName),
