@@ -9,7 +9,7 @@ import { HASHED } from '../base/text/key-format.ts';
 import { parseDuration } from '../base/units.ts';
 import type { ClientPattern, LimitConfig } from '../config/config.ts';
 import { copiedKeyErrorOf } from '../config/copied-keys.ts';
-import { readKeyPart } from '../config/key-sources.ts';
+import { formatSource, readKeyPart, SEVERAL_PARTS } from '../config/key-sources.ts';
 import { wildcardErrorOf } from '../config/user-agent-patterns.ts';
 import { blockId, readClientOrId } from '../customers/client-id.ts';
 import { AdminResponseError, callAdmin, listClients } from './admin-client.ts';
@@ -20,6 +20,8 @@ import { findCustomers } from './customer-lookup.ts';
 import { usageError } from './program.ts';
 
 const COMMA_HINT = 'to name several clients, pass them as separate arguments, without commas';
+const BLOCK_PART_HINT = 'a block applies on all routes, and names one part';
+const UNBLOCK_PART_HINT = 'reset such a key with sluice quota --reset, or unblock one part';
 const NO_CUSTOMER = 'no customer has exactly this label or hash';
 const NO_SCOPE =
   'to find a customer by label or hash, the token needs the scope "read" or "customers"';
@@ -59,8 +61,40 @@ export async function targetOf(
     return await lookUpTarget(text, method, admin);
   } catch (error) {
     if (!(error instanceof SluiceError) || !text.includes(',')) throw error;
-    throw usageError(`${error.message}; ${COMMA_HINT}`);
+
+    const parts = await clientsIn(text, admin);
+    if (parts.length === 0) throw usageError(`${error.message}; ${COMMA_HINT}`);
+
+    const hint = method === 'PUT' ? BLOCK_PART_HINT : UNBLOCK_PART_HINT;
+    throw usageError(`${SEVERAL_PARTS.message} (${hint}: ${parts.join(' or ')})`);
   }
+}
+
+/**
+ * Returns the parts of a key that name a client, as `sluice block` accepts them. Plain values are
+ * left out, because they may be credentials. A list of clients is not taken for a key.
+ */
+async function clientsIn(key: string, admin: AdminListener): Promise<string[]> {
+  const parts = key.split(',');
+  if (parts.every((part) => 'value' in readClientOrId(part.trim()))) return [];
+
+  const keys = (await readLimitKeys(admin)).filter((limit) => limit.key.length === parts.length);
+  return parts.flatMap((part, i) => {
+    if (isAddress(part)) return [part];
+
+    // A hash without a prefix is from the first source of its part, if all limits agree on that.
+    const sources = new Set(
+      keys.flatMap((limit) => limit.key[i]?.slice(0, 1) ?? []).map(formatSource),
+    );
+    const text = HASHED.test(part) && sources.size === 1 ? `${[...sources].join()}=${part}` : part;
+    const client = readClientOrId(text);
+    return 'value' in client && HASHED.test(client.value.value) ? [text] : [];
+  });
+}
+
+function isAddress(text: string): boolean {
+  const client = readClientOrId(text);
+  return 'value' in client && client.value.source.kind === 'ip';
 }
 
 async function literalTarget(
