@@ -2,6 +2,7 @@
 import { systemClock } from '../base/clock.ts';
 import { codeOf, reasonOf } from '../base/errors.ts';
 import { request } from '../base/network/http.ts';
+import { printable } from '../base/text/printable.ts';
 import type { AdminListener } from './admin-listener.ts';
 
 /** Less than container runtimes wait for a health check. */
@@ -98,10 +99,10 @@ interface Page<Client> {
   readonly warning?: string;
 }
 
-/** Prints the warning of an instance that a change has no effect, or will not survive a restart. */
+/** Prints the warning of an instance about a change that it has stored. */
 export function printWarning(response: unknown): void {
   if (typeof response !== 'object' || response === null || !('warning' in response)) return;
-  process.stderr.write(`sluice: warning: ${String(response.warning)}\n`);
+  process.stderr.write(`sluice: warning: ${printable(String(response.warning))}\n`);
 }
 
 interface CallOptions {

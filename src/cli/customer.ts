@@ -3,15 +3,18 @@
  * subcommand returns its exit code, which is 1 if the instance does not accept the request. A key
  * or a name that the user gives is sent only in a body, and is never printed.
  */
+
+import { reasonOf } from '../base/errors.ts';
+import { FORBIDDEN } from '../base/network/statuses.ts';
 import { HASHED } from '../base/text/key-format.ts';
 import { escapeControls, printable } from '../base/text/printable.ts';
 import { readClientOrId } from '../customers/client-id.ts';
 import type { Customer } from '../customers/records/record.ts';
-import { callAdmin, listClients, printWarning } from './admin-client.ts';
+import { AdminResponseError, callAdmin, listClients, printWarning } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
-import { findCustomers } from './customer-lookup.ts';
+import { findCustomers, idWithLabel } from './customer-lookup.ts';
 import { print, printError, usageError } from './program.ts';
 import { readSecretLine } from './secret-line.ts';
 import { formatTable } from './table.ts';
@@ -37,6 +40,10 @@ const FIELDS: readonly { readonly field: keyof Customer; readonly flag: string }
   { field: 'expires', flag: 'expires' },
 ];
 const FLAG_NAMES = FIELDS.map(({ flag }) => flag);
+
+const EXPIRY_NOTE =
+  'at that time, the whole customer is removed, and not only its plan (to keep the customer, ' +
+  'use --clear expires; for a temporary rate, use sluice quota with --rate and --for)';
 
 const LAST_DAY_OF_MONTH = 31;
 const DATE = /^\d{4}-\d\d-\d\d$/;
@@ -100,6 +107,7 @@ export function setCustomerCommand(name: string, flags: CustomerFlags): Promise<
     const lines = given.map(({ field, flag }) =>
       printable(`  ${flag}: ${before[field] ?? '(none)'} -> ${after[field] ?? '(none)'}`),
     );
+    if (flags.expires !== undefined) lines.push(EXPIRY_NOTE);
     return `changed ${describe({ client, ...after })}\n${lines.join('\n')}\n`;
   });
 }
@@ -120,9 +128,28 @@ export function listCustomersCommand(flags: CustomerFlags): Promise<number> {
   const admin = parseAdminFlag(flags.admin);
   return printResult(async () => {
     const clients = await listClients<ListedCustomer>(admin, '/v1/customers');
+    await warnOfBlocked(clients, admin);
     if (flags.json) return `${escapeControls(JSON.stringify({ clients }))}\n`;
     return clients.length === 0 ? 'no customers are registered\n' : tableOf(clients);
   });
+}
+
+/** A block is a record of its own, so a blocked customer looks like any other in the list. */
+async function warnOfBlocked(
+  customers: readonly ListedCustomer[],
+  admin: AdminListener,
+): Promise<void> {
+  const blocks = await listClients<ListedCustomer>(admin, '/v1/blocked').catch((error: unknown) => {
+    // A token with only the scope `customers` may not know who is blocked.
+    const isForbidden = error instanceof AdminResponseError && error.status === FORBIDDEN;
+    if (!isForbidden) printError(`warning: it is not known who is blocked: ${reasonOf(error)}`);
+    return [];
+  });
+
+  const blocked = new Set(blocks.map(({ client }) => client));
+  for (const { client, label } of customers) {
+    if (blocked.has(client)) printError(`warning: ${idWithLabel(client, label)} is blocked`);
+  }
 }
 
 /** Prints the output of some calls of the admin API, or their error. Returns the exit code. */

@@ -28,6 +28,34 @@ async function start() {
 }
 
 describe('sluice customer', () => {
+  it('says that --expires ends the whole customer', async () => {
+    await using shop = await start();
+    await shop.add(KEY, '--label', 'ACME Corp');
+
+    const set = await shop.run('set', 'ACME Corp', '--plan', 'pro', '--expires', '2999-01-31');
+    const expected = /whole customer.*sluice\s+quota.*--rate/s;
+    assert.match(set.stdout, expected);
+    assert.match((await shop.run('set', '--help')).stdout.replaceAll(/\s+/g, ' '), expected);
+    assert.doesNotMatch((await shop.run('set', 'ACME Corp', '--clear', 'expires')).stdout, /whole/);
+  });
+
+  it('warns of the customers in its list that are blocked', async () => {
+    await using shop = await startShop();
+    const list = () =>
+      runSluice(['customer', 'list', '--admin', `127.0.0.1:${shop.app.adminPort}`]);
+    await shop.admin('PUT', '/v1/customers/a', { label: 'ACME Corp' });
+    await shop.admin('PUT', '/v1/customers/b', { label: 'Globex' });
+    await shop.admin('PUT', '/v1/blocked/192.0.2.7', {});
+    const before = await list();
+    assert.equal(before.stderr, '');
+
+    await shop.admin('PUT', '/v1/blocked/header:x-api-key=b', {});
+    assert.deepEqual(await list(), {
+      ...before,
+      stderr: `sluice: warning: credential=${hashText('b')} (Globex) is blocked\n`,
+    });
+  });
+
   it('adds a customer, changes it by its label, lists it and removes it', async () => {
     await using shop = await start();
 
