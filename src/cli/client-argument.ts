@@ -21,20 +21,18 @@ const BAN_MARK = / {2}(?:would be )?banned$/;
 const LABEL = / \(.*\)$/;
 /** Matches a hash, with or without its source, and the notes that `sluice top` prints after it. */
 const HASH_WITH_NOTES = /^((?:[^ =]+=)?sha256=[\w-]{22}) \(.*\)$/;
+/** Matches the start of another part of a key. */
+const NEXT_PART = /,\S/;
 /** The values of this source often end with parentheses of their own. */
 const USER_AGENT = /^header:user-agent=/i;
 
 /**
- * Returns the text for a search, which can also be a label or a value without its source.
- * @throws SluiceError SLUICE_USAGE if the text is empty, or has a mistake after its source
+ * Checks the text of a search that has found nothing. It can also be a label, a value without its
+ * source, or a key with several parts.
+ * @throws SluiceError SLUICE_USAGE if the text has a mistake after its source
  */
-export function searchTextOf(typed: string): string {
-  const text = withoutNotes(typed);
-  if (text === '')
-    throw usageError('the client is empty (use a label, a key, a hash or an address)');
-
-  if ('value' in readClientOrId(text)) clientOf(text);
-  return text;
+export function checkSearchText(text: string): void {
+  if ('value' in readClientOrId(text) && !NEXT_PART.test(text)) clientOf(text);
 }
 
 /** Returns whether an argument resembles neither an IP address nor `source=value`. */
@@ -112,6 +110,6 @@ function hasInvalidHash(text: string): boolean {
 }
 
 function invalidHashError(text: string): SluiceError {
-  const { message, hint } = /,\S/.test(text) ? SEVERAL_PARTS : INVALID_HASH;
+  const { message, hint } = NEXT_PART.test(text) ? SEVERAL_PARTS : INVALID_HASH;
   return usageError(`${message} (${hint})`);
 }

@@ -13,6 +13,9 @@ const SECOND_MS = 1_000;
 const MINUTE_MS = 60 * SECOND_MS;
 const HOUR_MS = 60 * MINUTE_MS;
 
+/** What the command says if a search finds nothing. */
+export const NO_MATCH = 'no customer and no counter matches';
+
 const MATCHED_BY: Record<SearchMatch['matchedBy'], string> = {
   label: 'label',
   partOfLabel: 'a part of the label',
@@ -55,7 +58,8 @@ function denialsText({ count, firstAt, lastAt, lastAddress }: RecentDenials): st
   return `${count} requests, first at ${withoutMilliseconds(firstAt)}, last ${last}`;
 }
 
-function withoutMilliseconds(time: string): string {
+/** Shortens a time in ISO 8601 to whole seconds. */
+export function withoutMilliseconds(time: string): string {
   return time.replace(/\.\d+Z$/, 'Z');
 }
 
@@ -95,7 +99,7 @@ export function quotaLines(quota: ClientQuota, { mode }: LimitSummary): string[]
   const { counters, bannedMs, plan, overridden, sharedBy, denied } = quota;
   const notes = [
     plan && `, plan ${plan}`,
-    overridden && ', by an override',
+    overridden && `, by an override ${overrideText(quota)}`,
     sharedBy && `, shared by its ${sharedBy}`,
   ].filter(Boolean);
 
@@ -107,6 +111,13 @@ export function quotaLines(quota: ClientQuota, { mode }: LimitSummary): string[]
     ...lines,
     `${mode === 'shadow' ? 'would be banned' : 'banned'} for ${timeText(bannedMs)}`,
   ];
+}
+
+function overrideText({ override }: ClientQuota): string {
+  if (override === undefined) return 'in the configuration file';
+
+  const { expires } = override;
+  return expires === undefined ? 'without an end' : `until ${withoutMilliseconds(expires)}`;
 }
 
 function counterText(counter: Counter): string {

@@ -1,67 +1,102 @@
 /**
- * `sluice quota`: shows or resets a client's remaining quota, through a running instance. The
+ * `sluice quota`: shows, resets or overrides a client's quota, through a running instance. The
  * instance searches for the client. The argument may be a credential, so it is sent only in the
  * body of a request, and no message repeats it.
  */
 
 import type { LimitSummary } from '../admin/schemas.ts';
 import type { SearchMatch, SearchResult } from '../admin/search/search-schema.ts';
+import { SluiceError } from '../base/errors.ts';
 import { escapeControls } from '../base/text/printable.ts';
+import { parseRate, RATE_HINT } from '../base/vocabulary/rates.ts';
 import { callAdmin } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
-import { searchTextOf } from './client-argument.ts';
+import { expiryAfter } from './expiry.ts';
 import { print, printError, usageError } from './program.ts';
+import type { QuotaChange } from './quota-changes.ts';
+import { applyChange, certainMatch } from './quota-changes.ts';
+import { findClients } from './quota-search.ts';
 import {
   denialLines,
   limitTitle,
   matchLine,
+  NO_MATCH,
   quotaLines,
   skippedLine,
   unknownPlanLines,
 } from './quota-text.ts';
 
-const NO_MATCH = 'no customer and no counter matches';
 const NO_MATCH_HINT =
   'check the spelling, and that the record has not expired; ' +
   'a claim or a team needs its source, as in jwt:sub=42';
 const NO_HISTORY_HINT = 'for the denials of a client that is not registered, see the log';
-const LABEL_MATCHES: readonly string[] = ['label', 'partOfLabel'];
 
-/** The flags of `sluice quota`. */
+/** The flags of `sluice quota`. `for` is the duration of the override, such as `1d`. */
 export interface QuotaFlags {
   readonly admin?: string;
   readonly limit?: string;
   readonly reset?: boolean;
+  /** One rate, or several with commas between them. */
+  readonly rate?: string;
+  readonly for?: string;
+  readonly removeOverride?: boolean;
   readonly json?: boolean;
 }
 
 /**
- * Prints the clients that match with their quotas, and then resets one quota if the flags say so.
+ * Prints the clients that match with their quotas, and then changes one quota if the flags say so.
  * Returns the exit code, which is 1 if a request fails or nothing was found.
  * @throws SluiceError SLUICE_USAGE if the client or a flag is wrong
  */
 export async function quotaCommand(typed: string, flags: QuotaFlags): Promise<number> {
-  const text = searchTextOf(typed);
-  if (flags.reset && flags.limit === undefined) {
-    throw usageError('--reset needs --limit (run the command without --reset to list the limits)');
+  if (typed.trim() === '') {
+    throw usageError('the client is empty (use a label, a key, a hash or an address)');
   }
+  const change = changeOf(flags);
   const admin = parseAdminFlag(flags.admin);
 
   try {
     const limits = await selectedLimits(admin, flags.limit);
-    const body = { text, limit: flags.limit };
-    const result = (await callAdmin(admin, '/v1/search', { method: 'POST', body })) as SearchResult;
+    const result = await findClients(admin, typed, limits, flags.limit);
     if (flags.json) await print(`${escapeControls(JSON.stringify(result))}\n`);
-    else await printMatches(result, limits, flags.reset ? certainMatch(result) : undefined);
+    else await printMatches(result, limits, change);
     checkComplete(result);
-    if (flags.reset) await reset(admin, result, limits[0]);
-    else await checkFound(result, flags);
+    if (change === undefined) await checkFound(result, flags);
+    else await applyChange(change, admin, result, limits[0]);
     return 0;
   } catch (error) {
+    if (error instanceof SluiceError && error.code === 'SLUICE_USAGE') throw error;
     printError(error);
     return 1;
   }
+}
+
+/** @throws SluiceError SLUICE_USAGE if a flag is wrong, or needs another flag */
+function changeOf(flags: QuotaFlags): QuotaChange | undefined {
+  const { limit, reset, rate, for: duration, removeOverride } = flags;
+  const requireLimit = (flag: string): void => {
+    if (limit !== undefined) return;
+    throw usageError(`${flag} needs --limit (run the command without ${flag} to list the limits)`);
+  };
+
+  if (rate !== undefined) {
+    requireLimit('--rate');
+    if (duration === undefined) throw usageError('--rate needs --for, such as --for 1d');
+    return { kind: 'override', rates: ratesIn(rate), expires: expiryAfter(duration) };
+  }
+  if (duration !== undefined) throw usageError('--for needs --rate, such as --rate 1000/1m');
+  if (!reset && !removeOverride) return undefined;
+
+  requireLimit(reset ? '--reset' : '--remove-override');
+  return { kind: reset ? 'reset' : 'removal' };
+}
+
+/** @throws SluiceError SLUICE_USAGE if the text is not a list of rates */
+function ratesIn(text: string): string[] {
+  const rates = text.split(',').map((rate) => rate.trim());
+  if (rates.every((rate) => parseRate(rate) !== undefined)) return rates;
+  throw usageError(`--rate: ${RATE_HINT}, with commas between several rates`);
 }
 
 /** @throws Error if the instance has no such limit */
@@ -77,33 +112,23 @@ async function selectedLimits(
   throw new Error(`no such limit (known: ${known})`);
 }
 
-/** Returns the client that the text certainly means. A part of a label is never certain. */
-function certainMatch({ matches, named, lacksRecords }: SearchResult): SearchMatch | undefined {
-  // An IP address wins over a label.
-  const ignoredMatches = named === undefined ? ['partOfLabel'] : LABEL_MATCHES;
-  const [match, ...others] = matches.filter(({ matchedBy }) => !ignoredMatches.includes(matchedBy));
-  if (others.length > 0) return undefined;
-  // An unused IP address must not select a client who has sent that address as a key.
-  if (named !== undefined) return match?.client === named.client ? match : undefined;
-  // A missing record could be a second match.
-  return lacksRecords ? undefined : match;
-}
-
 async function printMatches(
   result: SearchResult,
   limits: readonly LimitSummary[],
-  toReset: SearchMatch | undefined,
+  change: QuotaChange | undefined,
 ): Promise<void> {
-  // Similar labels would bury an exact match, and next to a reset, they would look reset, too.
+  const toChange = change && certainMatch(result);
+  const moment = change?.kind === 'reset' ? ', before the reset' : ', before the change';
+  // Similar labels would bury an exact match, and next to a change, they would look changed, too.
   const exact = result.matches.filter(({ matchedBy }) => matchedBy !== 'partOfLabel');
   const hasLabel = exact.some(({ matchedBy }) => matchedBy === 'label');
   const found = hasLabel ? exact : result.matches;
-  const matches = toReset === undefined ? found : [toReset];
+  const matches = toChange === undefined ? found : [toChange];
   const lines = matches.flatMap((match) => [
     matchLine(match),
     ...denialLines(match),
     ...unknownPlanLines(match),
-    ...limits.flatMap((limit) => limitLines(match, limit, match === toReset)),
+    ...limits.flatMap((limit) => limitLines(match, limit, match === toChange ? moment : '')),
   ]);
   if (matches.length > 1) {
     const isTruncated = result.truncated && matches.length === result.matches.length;
@@ -113,14 +138,15 @@ async function printMatches(
   for (const line of lines) await print(`${line}\n`);
 }
 
-function limitLines(match: SearchMatch, limit: LimitSummary, isBeforeReset: boolean): string[] {
+/** @param moment says after the name of the limit that the quota is about to change */
+function limitLines(match: SearchMatch, limit: LimitSummary, moment: string): string[] {
   const skipped = match.skipped?.find((each) => each.limit === limit.name);
   if (skipped !== undefined) return [skippedLine(match, limit, skipped.reason)];
 
   const quota = match.quotas?.find((each) => each.limit === limit.name);
   if (quota === undefined) return [];
 
-  const heading = limitTitle(limit) + (isBeforeReset ? ', before the reset' : '');
+  const heading = limitTitle(limit) + moment;
   return quotaLines(quota, limit).map((line) => `${heading}: ${line}`);
 }
 
@@ -154,45 +180,4 @@ async function checkFound({ matches, named }: SearchResult, { json }: QuotaFlags
   if (matches.length > 0) return;
   if (named === undefined) throw new Error(`${NO_MATCH} (${NO_MATCH_HINT}; ${NO_HISTORY_HINT})`);
   if (!json) await print(`${NO_MATCH} (${NO_HISTORY_HINT})\n`);
-}
-
-/**
- * Resets one key of one limit.
- * @throws Error if it is not certain which key is meant, or the key has no counter
- */
-async function reset(
-  admin: AdminListener,
-  result: SearchResult,
-  limit: LimitSummary,
-): Promise<void> {
-  const title = limitTitle(limit);
-  const hasNoCounter = (client: string): Error =>
-    new Error(`${title}: nothing to reset, because ${client} has no counter`);
-
-  const { matches, named } = result;
-  const hasOnlyLabels = matches.every(({ matchedBy }) => LABEL_MATCHES.includes(matchedBy));
-  if (named !== undefined && hasOnlyLabels) throw hasNoCounter(named.client);
-  if (matches.length === 0) throw new Error(`nothing was reset: ${NO_MATCH}`);
-
-  const match = certainMatch(result);
-  if (match === undefined) {
-    throw new Error(
-      'nothing was reset, because it is not certain which client you mean ' +
-        '(repeat the command with the ID of the client)',
-    );
-  }
-
-  const [quota] = match.quotas ?? [];
-  if (quota === undefined) {
-    throw new Error(`nothing was reset, because ${limit.name} does not count by this client alone`);
-  }
-
-  const key = encodeURIComponent(quota.key);
-  const path = `/v1/limits/${encodeURIComponent(limit.name)}/keys/${key}?exact=true`;
-  const { existed } = (await callAdmin(admin, path, { method: 'DELETE' })) as { existed: boolean };
-  if (!existed) throw hasNoCounter(match.client);
-
-  const group = quota.sharedBy === undefined ? '' : ` and the rest of its ${quota.sharedBy}`;
-  const ban = quota.bannedMs === undefined ? '' : ', and ended its ban';
-  await print(`${title}: reset the quota of ${match.client}${group}${ban}\n`);
 }

@@ -180,15 +180,34 @@ function rowsOf(busiest: readonly TopKey[], throttled: readonly TopKey[]): Row[]
 }
 
 /** Returns the name or the ID of a key, followed by its customer and its plan. */
-function titleOf({ key, name = key, label, team, plan, overridden }: TopKey): string {
-  // A key that an operator copies to `sluice block` must not become a pattern.
-  const literal = name.replaceAll('*', '%2A');
+function titleOf(entry: TopKey): string {
+  const { label, team, plan, overridden } = entry;
+  const literal = nameOf(entry);
   const notes = [
     label ?? (team && `team ${team}`),
     plan && `plan ${plan}`,
     overridden && 'override',
   ].filter(Boolean);
   return notes.length === 0 ? literal : `${literal} (${notes.join(', ')})`;
+}
+
+function nameOf({ key, name = key }: TopKey): string {
+  // A key that an operator copies to `sluice block` must not become a pattern.
+  return name.replaceAll('*', '%2A');
+}
+
+/** Returns the keys that the table shows as this text, with or without their notes. */
+export function keysShownAs(text: string, top: Top): string[] {
+  // On a narrow screen, `…` replaces the start of a source.
+  const [start = '', end = ''] = text.split('…');
+  const hasShortSource = end.includes('=');
+  const isShownAs = (shown: string): boolean =>
+    shown === text || (hasShortSource && shown.startsWith(start) && shown.endsWith(end));
+
+  const entries = [...top.requested, ...top.denied, ...top.used, ...(top.upstreamMs ?? [])];
+  return entries
+    .filter((entry) => [nameOf(entry), titleOf(entry)].map(printable).some(isShownAs))
+    .map(({ key }) => key);
 }
 
 /** Describes what a limit counts by, such as `ip (IPv4 /24)`. */

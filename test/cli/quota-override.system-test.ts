@@ -1,0 +1,145 @@
+/** `sluice quota --rate`: gives one client another rate for some time. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { runSluice } from '../support/instances/gateway-process.ts';
+import { startShop } from '../support/instances/shop.ts';
+
+const DAY_MS = 86_400_000;
+const OVERRIDE = '/v1/limits/api/overrides/secret';
+const RAISE = ['--limit', 'api', '--rate', '3/1h', '--for', '1d'];
+const REMOVE = ['--limit', 'api', '--remove-override'];
+
+async function start(api: object = {}) {
+  const shop = await startShop({
+    customers: 'header:x-api-key',
+    routes: [{ respond: {}, limits: ['api', 'address'] }],
+    limits: {
+      api: { key: 'header:x-api-key', rate: '1/1h', ...api },
+      address: { key: 'ip', rate: '20/1h' },
+    },
+  });
+  await shop.admin('PUT', '/v1/customers/secret', { label: 'ACME Corp', team: 'acme' });
+  return {
+    ...shop,
+    quota: (...args: readonly string[]) =>
+      runSluice(['quota', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]),
+    /** Sends five requests, and returns how many were allowed. */
+    async allowed(key = 'secret'): Promise<number> {
+      const statuses = await Promise.all(Array.from({ length: 5 }, () => shop.statusOf(key)));
+      return statuses.filter((status) => status === 200).length;
+    },
+  };
+}
+
+describe('sluice quota --rate', () => {
+  it('raises the limit of one customer for a day, shows the end, and removes it', async () => {
+    await using shop = await start();
+    assert.equal(await shop.allowed(), 1);
+
+    const startedAt = Date.now();
+    const raised = await shop.quota('ACME Corp', ...RAISE);
+    assert.deepEqual([raised.code, raised.stderr], [0, '']);
+    const { expires } = (await shop.admin('GET', OVERRIDE)).json() as { expires: string };
+    const setAt = Date.parse(expires) - DAY_MS;
+    assert.ok(setAt >= startedAt - 1_000 && setAt <= Date.now() + 1_000, expires);
+    const until = `until ${expires.replace(/\.\d+Z$/, 'Z')}`;
+    assert.ok(raised.stdout.includes(`gets 3/1h ${until}`), raised.stdout);
+    assert.deepEqual([await shop.allowed(), await shop.allowed('other')], [2, 1]);
+
+    const shown = await shop.quota('ACME Corp');
+    assert.match(shown.stdout, new RegExp(`0 of 3 left .*by an override ${until}`));
+
+    const removed = await shop.quota('ACME Corp', ...REMOVE);
+    assert.deepEqual([removed.code, removed.stderr], [0, '']);
+    assert.match((await shop.quota('ACME Corp')).stdout, / 0 of 1 left /);
+
+    const again = await shop.quota('ACME Corp', ...REMOVE);
+    assert.equal(again.code, 1);
+    assert.match(again.stderr, /has no override/);
+  });
+
+  it('replaces a temporary override, takes several rates, and prints the warnings', async () => {
+    await using shop = await start({ rate: ['1/1h', '1000/1mo'] });
+    const raise = (rate: string) =>
+      shop.quota('ACME Corp', '--limit', 'api', '--rate', rate, '--for', '1d');
+
+    const warned = await raise('50/1h');
+    assert.equal(warned.code, 0);
+    assert.match(warned.stderr, /warning: .*1000\/1mo no longer applies/);
+    assert.match(warned.stderr, /"address".*20\/1h/);
+
+    assert.equal((await raise('4/1h, 1000/1mo')).stderr, '');
+    assert.equal(await shop.allowed(), 4);
+  });
+
+  it('keeps an override without an end, shows it, and says how to remove it', async () => {
+    await using shop = await start();
+    await shop.admin('PUT', OVERRIDE, { rate: '2/1h' });
+
+    const refused = await shop.quota('ACME Corp', ...RAISE);
+    assert.equal(refused.code, 1);
+    assert.match(refused.stdout, / 2 of 2 left \(2\/1h .*by an override without an end/);
+    assert.match(refused.stderr, /nothing was changed.*--remove-override/);
+    assert.deepEqual((await shop.admin('GET', OVERRIDE)).json(), { rate: '2/1h' });
+  });
+
+  it('keeps an override that lasts longer than the new one', async () => {
+    await using shop = await start();
+    await shop.admin('PUT', OVERRIDE, { rate: '2/1h', expires: '2999-01-31T00:00:00Z' });
+
+    const refused = await shop.quota('ACME Corp', ...RAISE);
+    assert.match(refused.stdout, /by an override until 2999-01-31T00:00:00Z/);
+    assert.match(refused.stderr, /nothing was changed.*lasts longer.*--remove-override/);
+    assert.equal(await shop.allowed(), 2);
+  });
+
+  it('keeps an override in the configuration, and one that denies the client', async () => {
+    await using shop = await start({ overrides: [{ key: 'partner', rate: '2/1h' }] });
+    await shop.admin('PUT', OVERRIDE, { deny: true, expires: '2999-01-31T00:00:00Z' });
+
+    for (const flags of [RAISE, REMOVE]) {
+      const refused = await shop.quota('header:x-api-key=partner', ...flags);
+      assert.match(refused.stderr, /nothing was changed.*configuration file/);
+    }
+    assert.match((await shop.quota('ACME Corp', ...RAISE)).stderr, /nothing was changed.*denies/);
+    assert.deepEqual([await shop.allowed('partner'), await shop.allowed()], [2, 0]);
+  });
+
+  it('says that the whole team gets the rate', async () => {
+    await using shop = await start({ key: 'customer:team' });
+    await shop.admin('PUT', '/v1/customers/second', { team: 'acme' });
+
+    assert.match((await shop.quota('ACME Corp', ...RAISE)).stdout, /the team acme gets 3\/1h/);
+    assert.equal(await shop.allowed('second'), 3);
+  });
+
+  it('accepts a client that has used nothing, if it is named with its source', async () => {
+    await using shop = await start();
+
+    assert.equal((await shop.quota('new*key', ...RAISE)).code, 1);
+    const raised = await shop.quota('header:x-api-key=new*key', ...RAISE);
+    assert.equal(raised.code, 0);
+    assert.match(raised.stderr, /warning: .*check the spelling/);
+    assert.doesNotMatch(raised.stdout, /new\*key/);
+    assert.equal(await shop.allowed('new*key'), 3);
+  });
+
+  it('changes nothing if the client is uncertain, or the flags are incomplete', async () => {
+    await using shop = await start();
+
+    for (const [args, code, expected] of [
+      [['ACME', ...RAISE], 1, /not certain which client/],
+      [['ACME Corp', '--limit', 'address', ...RAISE.slice(2)], 1, /does not count by this client/],
+      [['ACME Corp', ...RAISE.slice(2)], 2, /--rate needs --limit/],
+      [['ACME Corp', ...RAISE.slice(0, 4)], 2, /--rate needs --for/],
+      [['ACME Corp', '--limit', 'api', '--for', '1d'], 2, /--for needs --rate/],
+      [['ACME Corp', '--limit', 'api', '--rate', '3', '--for', '1d'], 2, /--rate: use count/],
+      [['ACME Corp', ...RAISE, '--reset'], 2, /cannot be used with/],
+    ] as const) {
+      const result = await shop.quota(...args);
+      assert.equal(result.code, code, result.stderr);
+      assert.match(result.stderr, expected);
+    }
+    assert.equal(await shop.allowed(), 1);
+  });
+});
