@@ -5,15 +5,19 @@ import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
+import { commandsIn } from '../../support/docs/commands.ts';
 import { configOf, GUIDES, readFinalFile, readStepsFrom } from '../../support/docs/guide.ts';
-import { readPage, readRecipe } from '../../support/docs/markdown.ts';
+import { readPage, readRecipe, readSections } from '../../support/docs/markdown.ts';
+import { typeCommand } from '../../support/docs/shell.ts';
 import { startInProcess, startInProcessWithForwardAuth } from '../../support/instances/app.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 
 const ATTACKER = '192.0.2.1';
 const NEIGHBOR = '192.0.2.2';
 const HOUR_SECONDS = 3_600;
+const UNLOCK = 'Unlock a user';
 
 /** A row of the table in the first step. */
 interface Login {
@@ -93,10 +97,26 @@ function withOverride(file: string): string {
   return `${file}    ${override.replace('127.0.0.1', ATTACKER)}\n`;
 }
 
-/** Returns the paths that curl requests for a path such as `/{a,b}/c`. */
-function expandBraces(path: string): string[] {
-  const [braces, names = ''] = /\{(.*)\}/.exec(path) ?? assert.fail();
-  return names.split(',').map((name) => path.replace(braces, name));
+/** Returns the commands of "Unlock a user" that reset these limits, for the attacker's address. */
+function unlockCommands(...limits: readonly string[]): string[] {
+  const { blocks } =
+    readSections(GUIDES.login).find(({ title }) => title === UNLOCK) ?? assert.fail();
+  const commands = blocks.flatMap(({ info, text }) => commandsIn(info, text));
+  return limits.map((limit) => {
+    const command = commands.find((each) => each.includes(`--limit ${limit} `));
+    return (command ?? assert.fail(limit)).replace('203.0.113.7', ATTACKER);
+  });
+}
+
+/** Runs commands that must succeed, and returns the output of the last command. */
+async function type({ app }: Site, ...commands: readonly string[]): Promise<string> {
+  let output = '';
+  for (const command of commands) {
+    const { code, stdout, stderr } = await typeCommand(command, app.adminPort);
+    assert.equal(code, 0, `${command}\n${stderr}`);
+    output = stdout;
+  }
+  return output;
 }
 
 /** Enters five wrong passwords and the right one, as the guide asks, and returns the last reply. */
@@ -237,10 +257,7 @@ for (const step of readStepsFrom('Ban attackers', GUIDES.login)) {
     const page = await request({ port: site.app.port, headers: { 'X-Forwarded-For': ATTACKER } });
     assert.equal(page.status, 200);
 
-    const [, keys] = /-X DELETE 'http:\/\/[\d.:]+(\S+\/)/.exec(readPage(GUIDES.login).text) ?? [];
-    for (const path of expandBraces(`${keys}${ATTACKER}`)) {
-      await request({ port: site.app.adminPort, method: 'DELETE', path });
-    }
+    await type(site, ...unlockCommands('attackers', 'failures'));
     assert.equal(await site.logIn('ada', 'right'), DJANGO.right);
   });
 
@@ -259,6 +276,164 @@ for (const step of readStepsFrom('Ban attackers', GUIDES.login)) {
     assert.doesNotMatch(site.app.stdout(), /key banned/);
   });
 }
+
+describe(UNLOCK, () => {
+  const file = withStatusOf(DJANGO, readFinalFile(GUIDES.login));
+
+  it('works with the account name, and unlocks no other account', async () => {
+    await using site = await startSite(file, DJANGO);
+    for (let i = 0; i < 5; i++) await site.logIn('bob', 'wrong');
+    assert.equal((await checkGuesses(site, DJANGO)).status, 429);
+
+    await type(site, ...unlockCommands('guesses'));
+
+    assert.equal(await site.logIn('ada', 'right'), DJANGO.right);
+    assert.equal(await site.logIn('bob', 'right'), 429);
+  });
+
+  it('works with the key that top lists', async () => {
+    await using site = await startSite(file, DJANGO);
+    assert.equal((await checkGuesses(site, DJANGO)).status, 429);
+    const [top] = /sluice top [^`]+/.exec(readPage(GUIDES.login).text) ?? assert.fail();
+    const key = await eventually('top lists the key', async () => {
+      return /\S+,sha256=\S+/.exec(await type(site, `${top} --once`))?.[0];
+    });
+
+    await type(site, `sluice quota ${key} --limit guesses --reset`);
+
+    assert.equal(await site.logIn('ada', 'right'), DJANGO.right);
+  });
+
+  const shortcuts = {
+    'sluice unblock': [`sluice unblock ${ATTACKER}`],
+    'a reset of attackers alone': unlockCommands('attackers'),
+    'a reset of failures alone': unlockCommands('failures'),
+  };
+  for (const [name, commands] of Object.entries(shortcuts)) {
+    it(`takes more than ${name} if the address is banned`, async () => {
+      await using site = await startSite(file, DJANGO);
+      await tryAccounts(site, 100);
+      assert.equal(await site.logIn('ada', 'right'), 429);
+      assert.match(await type(site, `sluice quota ${ATTACKER}`), /^attackers.*: banned/m);
+
+      await type(site, ...commands);
+
+      assert.equal(await site.logIn('ada', 'right'), 429);
+    });
+  }
+});
+
+describe('Basic authentication', () => {
+  const recipe = readRecipe('If you use HTTP Basic authentication', GUIDES.login, 'yaml partial');
+  const RIGHT = `Basic ${btoa('ada:right')}`;
+  const WRONG = `Basic ${btoa('ada:wrong')}`;
+
+  /** Returns a file with the guide's limit and `per-address` on its only route. */
+  function configFor(upstream: string, wait: string): object {
+    const { limits } = parse(recipe.replace('wait: 10s', `wait: ${wait}`));
+    const perAddress = parse(readFinalFile(GUIDES.login)).limits['per-address'];
+    return {
+      trustedProxies: ['127.0.0.1'],
+      upstreams: { app: { servers: [upstream] } },
+      routes: [{ upstream: 'app', limits: ['per-address', ...Object.keys(limits)] }],
+      limits: { 'per-address': perAddress, ...limits },
+    };
+  }
+
+  /** Starts an application that holds the requests for `/slow` until `release` is called. */
+  async function startBasicSite(wait: string = PATIENCE) {
+    await using stack = new AsyncDisposableStack();
+    const released = Promise.withResolvers<void>();
+    const application = stack.use(
+      await startUpstream(async ({ url, headers }, response) => {
+        if (url === '/slow') await released.promise;
+        response.writeHead(headers.authorization === RIGHT ? 200 : 401).end();
+      }),
+    );
+    const app = stack.use(await startInProcess(configFor(application.url, wait)));
+    stack.defer(released.resolve);
+
+    const get = async (authorization?: string, path = '/', address = ATTACKER): Promise<number> => {
+      const headers = { 'X-Forwarded-For': address, ...(authorization && { authorization }) };
+      return (await request({ port: app.port, path, headers })).status;
+    };
+    const owned = stack.move();
+    return {
+      application,
+      get,
+      release: released.resolve,
+      [Symbol.asyncDispose]: () => owned.disposeAsync(),
+    };
+  }
+
+  it('serves 30 parallel requests with the right password', async () => {
+    await using site = await startBasicSite();
+
+    const statuses = Promise.all(Array.from({ length: 30 }, () => site.get(RIGHT, '/slow')));
+    await eventually('five requests are in progress', () => site.application.requests >= 5);
+    // This round trip gives the other requests time to arrive.
+    assert.equal(await site.get(RIGHT, '/', NEIGHBOR), 200);
+    site.release();
+
+    assert.deepEqual(await statuses, Array(30).fill(200));
+  });
+
+  it('runs five requests of an address at a time, and denies one that waits too long', async () => {
+    await using site = await startBasicSite('100ms');
+    const statuses = Promise.all(Array.from({ length: 5 }, () => site.get(RIGHT, '/slow')));
+    await eventually('five requests are in progress', () => site.application.requests === 5);
+
+    assert.equal(await site.get(RIGHT), 429);
+
+    site.release();
+    assert.deepEqual(await statuses, Array(5).fill(200));
+  });
+
+  it('forwards 5 of 100 parallel guesses, and then locks out only that address', async () => {
+    await using site = await startBasicSite();
+
+    const statuses = await Promise.all(Array.from({ length: 100 }, () => site.get(WRONG)));
+
+    assert.deepEqual(statuses.toSorted(), [...Array(5).fill(401), ...Array(95).fill(429)]);
+    assert.equal(site.application.requests, 5);
+    assert.equal(await site.get(RIGHT), 429);
+    assert.equal(await site.get(RIGHT, '/', NEIGHBOR), 200);
+  });
+
+  it('counts other spellings of the scheme, which lenient applications accept', async () => {
+    await using site = await startBasicSite();
+
+    for (const scheme of ['basic ', 'BASIC  ', 'Basic\t', 'Basic', 'Basic:']) {
+      assert.equal(await site.get(WRONG.replace('Basic ', scheme)), 401);
+    }
+
+    assert.equal(await site.get(WRONG), 429);
+  });
+
+  it('does not count the 401 with which the application asks for the password', async () => {
+    await using site = await startBasicSite();
+
+    for (let i = 0; i < 10; i++) assert.equal(await site.get(), 401);
+
+    assert.equal(await site.get(RIGHT), 200);
+  });
+
+  it('is not limited with forward auth', async () => {
+    await using app = await startInProcessWithForwardAuth(
+      configFor('http://127.0.0.1:3000', '10s'),
+    );
+    const headers = {
+      'X-Forwarded-Method': 'GET',
+      'X-Forwarded-Host': 'example.com',
+      'X-Forwarded-Uri': '/',
+      'X-Forwarded-For': ATTACKER,
+      Authorization: WRONG,
+    };
+    const check = () => request({ port: app.forwardAuthPort, path: '/v1/check', headers });
+
+    assert.equal(await countForwarded(10, check), 10);
+  });
+});
 
 it('the limit for forward auth allows five attempts from each IP address', async () => {
   const { limits } = parse(readRecipe('If you use forward auth', GUIDES.login, 'yaml partial'));

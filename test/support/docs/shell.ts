@@ -3,12 +3,24 @@ import assert from 'node:assert/strict';
 import { rmSync, symlinkSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
+import type { CommandResult } from '../instances/gateway-process.ts';
+import { MAIN_FILE, runSluice } from '../instances/gateway-process.ts';
 import { spawnOwned } from '../machine/child.ts';
 import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { requireServer } from '../servers/servers.ts';
 import { ROOT } from './markdown.ts';
 
 const END_OF_OUTPUT = 'end of the output';
+
+/**
+ * Runs one `sluice` command as it is written, with its quotes and redirections, against the
+ * instance with this admin port. `cwd` is the directory with the files that the command reads.
+ */
+export function typeCommand(line: string, adminPort: number, cwd = ROOT): Promise<CommandResult> {
+  assert.match(line, /^sluice /);
+  const script = `${line.replace('sluice', 'exec "$0" "$1"')} --admin 127.0.0.1:${adminPort}`;
+  return runSluice([], { program: ['/bin/sh', '-c', script, process.execPath, MAIN_FILE], cwd });
+}
 
 /** A shell in an empty folder, with the `sluice` command. Its jobs end when it is disposed. */
 export function startShell() {
