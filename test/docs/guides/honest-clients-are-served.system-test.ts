@@ -8,7 +8,7 @@ import type { Browser, Page } from 'playwright-core';
 import { openPage, startBrowser } from '../../support/clients/browser.ts';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
-import { configOf, GUIDES, readFinalFile } from '../../support/docs/guide.ts';
+import { configOf, GUIDES, readFinalFile, redisAt } from '../../support/docs/guide.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -121,7 +121,7 @@ async function startSite(guide: string, replacements: Fields = {}): Promise<Site
   const file = readFinalFile(guide).replace(/\$\{OPENAI_API_KEY\}/g, 'sk-provider');
   const redis = file.includes('redis://') ? stack.use(await startRedis()) : undefined;
   const config = configOf(file, {
-    ...(redis && { '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: ${PATIENCE}` }),
+    ...(redis && redisAt(redis.url)),
     'http://127.0.0.1:3000': application.url,
     'http://127.0.0.1:8000': application.url,
     'https://api.openai.com': application.url,
@@ -273,7 +273,7 @@ describe('an honest visitor', () => {
   });
 
   it('is served as a customer after Retry-After', async () => {
-    await using site = await startSite(GUIDES.selling, { 'rate: 100/1m': 'rate: 3/2s' });
+    await using site = await startSite(GUIDES.selling, { 'rate: 60/1h': 'rate: 3/2s' });
     await site.registerCustomer({ team: 'acme' });
 
     await assertServedAfterRetry(site, '/', BUYER);

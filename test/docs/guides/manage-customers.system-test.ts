@@ -7,7 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { configOf } from '../../support/docs/guide.ts';
+import { configOf, MANAGE_CUSTOMERS, redisAt } from '../../support/docs/guide.ts';
 import type { Block } from '../../support/docs/markdown.ts';
 import { ROOT, readPage, readRecipe } from '../../support/docs/markdown.ts';
 import { startShell } from '../../support/docs/shell.ts';
@@ -18,7 +18,7 @@ import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 
-const PAGE = 'docs/guides/manage-customers.md';
+const PAGE = MANAGE_CUSTOMERS;
 const PORT = /\b(?:3000|6380|808[0-2]|908[6-8])\b/g;
 
 type Shell = ReturnType<typeof startShell>;
@@ -52,7 +52,7 @@ async function waitForInstances(adminPorts: readonly number[]): Promise<void> {
 /** Removes times, and the indentation, which depends on `uniq`. */
 function comparable(output: string): string {
   return output
-    .replaceAll(/\bat \d{4}-\S+Z\b/g, 'at TIME')
+    .replaceAll(/\b(at|until) \d{4}-\S+Z\b/g, '$1 TIME')
     .replaceAll(/\bfull in \w+/g, 'full in TIME')
     .replaceAll(/^ +/gm, '')
     .trim();
@@ -86,8 +86,10 @@ it('the commands of the page print what it shows', async () => {
     } else {
       for (const step of text.split(/^\$ /m).slice(1)) {
         const [typed = '', ...shown] = step.split('\n');
-        // The page relies on the default address, which the test cannot use.
-        const command = typed.replace(/\bsluice .*/, `$& --admin 127.0.0.1:${adminPorts[0]}`);
+        // The page relies on the default address, which the test cannot use. A reader also sees
+        // warnings, so the page must show them.
+        const admin = `--admin 127.0.0.1:${adminPorts[0]}`;
+        const command = typed.replace(/\bsluice .*/, `$& ${admin} 2>&1`);
         const check = (): Promise<void> => assertPrints(shell, command, shown.join('\n'));
 
         await waitForInstances(adminPorts);
@@ -108,8 +110,7 @@ describe("the page's file", () => {
       await startUpstream(({ headers }, response) => void response.end(JSON.stringify(headers))),
     );
     const config = configOf(readRecipe('Start three instances', PAGE), {
-      'redis://127.0.0.1:6380': redis.url,
-      'timeout: 500ms': `timeout: ${PATIENCE}`,
+      ...redisAt(redis.url),
       'http://127.0.0.1:3000': api.url,
       ...replacements,
     });

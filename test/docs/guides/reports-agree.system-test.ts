@@ -9,7 +9,7 @@ import { it } from 'node:test';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
-import { configOf, GUIDES, inMidMonth, readFinalFile } from '../../support/docs/guide.ts';
+import { configOf, GUIDES, inMidMonth, readFinalFile, redisAt } from '../../support/docs/guide.ts';
 import { LLM_FORMATS } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startInProcess } from '../../support/instances/app.ts';
@@ -17,7 +17,6 @@ import { runSluice } from '../../support/instances/gateway-process.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { PATIENCE } from '../../support/time/patience.ts';
 
 const MODEL = 'gpt-4o';
 /** List prices change. With these, each answer costs $1. */
@@ -65,7 +64,7 @@ async function startGuide(guide: string, handler = respondAsModel): Promise<Runn
   const file = inMidMonth(readFinalFile(guide)).replace(/\$\{OPENAI_API_KEY\}/g, 'sk-provider');
   // On a busy machine, a window of one minute could move on before the operator has looked.
   const config = configOf(file.replaceAll(/\/1m\b/g, '/1h'), {
-    '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: ${PATIENCE}`,
+    ...redisAt(redis.url),
     'http://127.0.0.1:3000': server.url,
     'http://127.0.0.1:8000': server.url,
     'https://api.openai.com': server.url,

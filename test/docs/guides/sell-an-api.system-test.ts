@@ -8,21 +8,24 @@ import OpenAI from 'openai';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
+import { commandsIn } from '../../support/docs/commands.ts';
 import {
   configOf,
   GUIDES,
   inMidMonth,
   readFinalFile,
+  readSteps,
   readStepsFrom,
+  redisAt,
 } from '../../support/docs/guide.ts';
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
+import { startShell } from '../../support/docs/shell.ts';
 import { LLM_FORMATS, totalOf } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { PATIENCE } from '../../support/time/patience.ts';
 import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const GUIDE = GUIDES.selling;
@@ -54,7 +57,7 @@ async function startShop(file: string, handler = respondWithStatus): Promise<Sho
   const redis = stack.use(await startRedis());
   const server = stack.use(await startUpstream(handler));
   const config = configOf(inMidMonth(file), {
-    '"redis://127.0.0.1:6379"': `"${redis.url}", timeout: ${PATIENCE}`,
+    ...redisAt(redis.url),
     'http://127.0.0.1:3000': server.url,
     'http://127.0.0.1:8000': server.url,
   });
@@ -102,7 +105,7 @@ async function exportOf(app: RunningApp, limit: string): Promise<string> {
   return (await request({ port: app.adminPort, path, headers: { Accept: 'text/csv' } })).text();
 }
 
-for (const { title, text } of readStepsFrom('Accept only your API keys', GUIDE)) {
+for (const { title, text } of readSteps(GUIDE)) {
   describe(`API keys, after the step "${title}"`, () => {
     it('pass only while they are registered', async () => {
       await using shop = await startShop(text);
@@ -116,7 +119,7 @@ for (const { title, text } of readStepsFrom('Accept only your API keys', GUIDE))
       assert.equal(await statusWith({ Authorization: 'Bearer abc', 'X-Api-Key': 'xyz' }), 401);
       assert.match(
         (await call(app, 'abc')).header('ratelimit-policy') ?? '',
-        /^"per-key";q=100;w=60, "per-address";q=300;w=60/,
+        /^"per-key";q=60;w=3600, "per-address";q=300;w=60/,
       );
 
       const block = { port: app.adminPort, path: '/v1/blocked/header:x-api-key=abc' };
@@ -149,12 +152,13 @@ for (const { title, text } of readStepsFrom('Accept only your API keys', GUIDE))
   });
 }
 
-for (const { title, text } of readStepsFrom('Sell plans', GUIDE)) {
+for (const { title, text } of readSteps(GUIDE)) {
   it(`an upgrade raises all limits and keeps the count, after the step "${title}"`, async () => {
     const file = text
-      .replace('rate: 100/1m', 'rate: 1/1h')
+      .replace('rate: 60/1h', 'rate: 1/1h')
       .replace('rate: 300/1m', 'rate: 2/1h')
-      .replaceAll('rate: 1000/1m ', 'rate: 3/1h ');
+      .replace('rate: 5000/1h', 'rate: 3/1h')
+      .replace('rate: 1000/1m ', 'rate: 3/1h ');
     await using shop = await startShop(file);
 
     await register(shop.app, 'abc', FREE);
@@ -216,12 +220,20 @@ describe('the usage of a team', () => {
   it('appears as in the guide, and moves to the last period when the month ends', async () => {
     await using shop = await startShop(text);
     const { app } = shop;
-    await register(app, 'abc', PRO);
-    await register(app, 'def', { ...PRO, label: 'ACME staging' });
-    await call(app, 'def');
+    using shell = startShell();
+    const type = async (title: string): Promise<void> => {
+      for (const command of commandsIn('console', readRecipe(title, GUIDE, 'console'))) {
+        const output = await shell.run(
+          command.replace(':9088/', `:${app.adminPort}/`).replace(':8080/', `:${app.port}/`),
+        );
+        if (!command.includes('-o /dev/null')) assertShown(output);
+      }
+    };
+    await type('1. Accept only your API keys');
+    await type('2. Sell plans');
+    await type('3. Set a monthly quota');
 
-    const quota = await call(app, 'abc', '/usage');
-    assertShown(quota.text());
+    const quota = await call(app, 'ghi', '/usage');
     await eventually('the usage is listed', async () => (await usageOf(app, 'monthly')).length > 0);
     assertShown(await exportOf(app, 'monthly'));
 
@@ -245,7 +257,7 @@ it('the monthly quota resets on the day of its calendar, also when clocks change
   await using server = await startUpstream(respondWithStatus);
   const config = configOf(readFinalFile(GUIDE), {
     // Redis has a clock of its own.
-    'redis: { url: "redis://127.0.0.1:6379", keyPrefix: my-api }': '',
+    'redis: { url: "redis://127.0.0.1:6380", keyPrefix: shop, timeout: 500ms }': '',
     'http://127.0.0.1:3000': server.url,
     'rate: 1000/1mo': 'rate: 2/1mo',
     'timeZone: UTC, firstDay: 1': 'timeZone: Europe/Berlin, firstDay: 15',

@@ -1,7 +1,8 @@
 /** Reads the guides that grow one file step by step. Each step shows the whole file. */
 import { parse } from 'yaml';
 import { MID_MONTH } from '../time/endless-window.ts';
-import { readSections } from './markdown.ts';
+import { PATIENCE } from '../time/patience.ts';
+import { readRecipe, readSections } from './markdown.ts';
 
 export const GUIDES = {
   website: 'docs/guides/protect-a-website.md',
@@ -13,6 +14,9 @@ export const GUIDES = {
   provider: 'docs/guides/call-a-provider.md',
 } as const;
 
+/** This guide has only one file, with which "Sell an API" continues. */
+export const MANAGE_CUSTOMERS = 'docs/guides/manage-customers.md';
+
 /** The file as a reader has it after one step. */
 export interface GuideStep {
   /** The heading of the step, without its number. */
@@ -20,8 +24,19 @@ export interface GuideStep {
   readonly text: string;
 }
 
-/** Returns the steps of a guide that change its file. A step has a heading such as `## 2. Ban`. */
+/**
+ * Returns the steps of a guide that change its file. A step has a heading such as `## 2. Ban`. If
+ * the guide continues with the file of another guide, that file is the first step.
+ */
 export function readSteps(guide: string): readonly GuideStep[] {
+  const steps = readNumberedSteps(guide);
+  if (guide !== GUIDES.selling) return steps;
+
+  const title = 'Start three instances';
+  return [{ title, text: readRecipe(title, MANAGE_CUSTOMERS) }, ...steps];
+}
+
+function readNumberedSteps(guide: string): readonly GuideStep[] {
   return readSections(guide).flatMap((section) => {
     const title = /^\d+\. (.+)$/.exec(section.title)?.[1];
     if (title === undefined) return [];
@@ -52,6 +67,15 @@ export function inMidMonth(file: string): string {
   return file
     .replaceAll('firstDay: 1 }', `${firstDay} }`)
     .replaceAll('/1mo,', `/1mo, calendar: { ${firstDay} },`);
+}
+
+/** Returns the replacements that give a file a test's Redis, with a timeout for a busy machine. */
+export function redisAt(url: string): Readonly<Record<string, string>> {
+  return {
+    '"redis://127.0.0.1:6379"': `"${url}", timeout: ${PATIENCE}`,
+    'redis://127.0.0.1:6380': url,
+    'timeout: 500ms': `timeout: ${PATIENCE}`,
+  };
 }
 
 /**
