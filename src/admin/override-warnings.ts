@@ -104,10 +104,10 @@ function lowerRate(
   const [lower] = lowerByPlan;
   if (lower === undefined || lowerByPlan.includes(undefined)) return [];
 
-  const scope = key === undefined ? ' for each IP address' : '';
+  const subject = key === undefined ? ' for the IP address of the client' : '';
   return [
-    `the limit "${other.name}" on the same route still allows only ${formatRate(lower)}${scope} ` +
-      '(raise that limit, too)',
+    `the limit "${other.name}" on the same route still allows only ${formatRate(lower)} ` +
+      `(raise that limit${subject}, too)`,
   ];
 }
 

@@ -162,7 +162,7 @@ function overridePath({ limit, client, quota }: Target): string {
   return `/v1/limits/${encodeURIComponent(limit.name)}/overrides/${encodeURIComponent(key)}`;
 }
 
-/** Names everybody whom an override of the key affects. */
+/** Names the client, or the team or network that shares its key. */
 function subjectOf({ client, quota, team }: Target): string {
   if (quota?.sharedBy === 'team') return printable(`the team ${team}`);
   return quota?.sharedBy === 'network' ? `the network ${quota.key}` : client;

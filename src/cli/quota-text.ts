@@ -90,7 +90,7 @@ export function skippedLine(match: SearchMatch, limit: LimitSummary, reason: str
   const address = denials?.find((each) => each.limit === name)?.lastAddress ?? 'ADDRESS';
   return printable(
     `${name}: counts by IP address, and can also throttle this client ` +
-      `(look up its address with: sluice quota ${address} --limit ${name})`,
+      `(to see the quota of its address, run: sluice quota ${address} --limit ${name})`,
   );
 }
 

@@ -62,6 +62,8 @@ export async function quotaCommand(typed: string, flags: QuotaFlags): Promise<nu
     if (flags.json) await print(`${escapeControls(JSON.stringify(result))}\n`);
     else await printMatches(result, limits, change);
     checkComplete(result);
+    if (flags.limit !== undefined) checkHasAllParts(result, limits[0], change);
+    checkIsCounted(result);
     if (change === undefined) await checkFound(result, flags);
     else await applyChange(change, admin, result, limits[0]);
     return 0;
@@ -150,8 +152,8 @@ function limitLines(match: SearchMatch, limit: LimitSummary, moment: string): st
   return quotaLines(quota, limit).map((line) => `${heading}: ${line}`);
 }
 
-/** @throws Error if the search could not read a store, or no limit counts the named client */
-function checkComplete({ unavailable, lacksRecords, named, matches }: SearchResult): void {
+/** @throws Error if the search could not read a store */
+function checkComplete({ unavailable, lacksRecords }: SearchResult): void {
   if (lacksRecords) {
     process.stderr.write(
       'sluice: warning: the instance has not received the records yet, so it may miss customers\n',
@@ -162,15 +164,34 @@ function checkComplete({ unavailable, lacksRecords, named, matches }: SearchResu
       `the result is incomplete: the store of ${unavailable.join(', ')} is unreachable`,
     );
   }
+}
 
+/** @throws Error if the selected limit has a key with several parts, and no such key matches */
+function checkHasAllParts(
+  { matches }: SearchResult,
+  { name, key }: LimitSummary,
+  change: QuotaChange | undefined,
+): void {
+  const hasQuota = matches.some(({ quotas = [] }) => quotas.length > 0);
+  // The history of a customer is an answer, unless its quota is to be changed.
+  const showsCustomer = change === undefined && matches.some(({ customer }) => customer);
+  if (key.length === 1 || hasQuota || showsCustomer) return;
+
+  throw new Error(
+    `no counter of ${name} matches (its key has the parts ${key.join(' and ')}: write them in ` +
+      'this order with only a comma between them, or copy the key from sluice top)',
+  );
+}
+
+/** @throws Error if no limit counts the named client, and nothing else was found */
+function checkIsCounted({ named, matches }: SearchResult): void {
   const isOtherClientFound = matches.some(({ client }) => client !== named?.client);
   // The history of a customer is an answer, even if all limits count by something else.
   const isCustomer = matches.some(({ customer }) => customer !== undefined);
   if (named?.counted === false && !isOtherClientFound && !isCustomer) {
     const [source] = named.client.split('=');
     throw new Error(
-      `no selected limit counts only by ${source} ` +
-        '(use the dashboard or the admin API for other keys)',
+      `no selected limit counts only by ${source} (sluice top shows the keys of each limit)`,
     );
   }
 }

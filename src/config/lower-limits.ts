@@ -25,14 +25,14 @@ export function allowsLess(rate: Rate, { unlimited, rates = [] }: Exception): bo
   });
 }
 
-/** Whether a limit counts by IP address or counts all requests together, whoever sends them. */
+/** Whether a limit counts by IP address or counts the requests of all clients together. */
 export function ignoresCustomers({ key }: Pick<LimitShape, 'key'>): boolean {
   return key.flat().every(({ kind }) => kind === 'ip' || kind === 'global');
 }
 
 /**
  * Whether a limit counts errors, but not successful requests. Such a limit is meant to be low for
- * everybody.
+ * all clients.
  */
 export function countsOnlyFailures({
   charge,

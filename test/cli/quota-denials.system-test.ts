@@ -56,7 +56,7 @@ describe('sluice quota', () => {
     assert.deepEqual(shown.stdout.replaceAll(TIME, 'TIME').split('\n').slice(1), [
       'denied by per-address: 5 requests, first at TIME, last at TIME from 127.0.0.1',
       'per-address: counts by IP address, and can also throttle this client ' +
-        '(look up its address with: sluice quota 127.0.0.1 --limit per-address)',
+        '(to see the quota of its address, run: sluice quota 127.0.0.1 --limit per-address)',
       '',
     ]);
 

@@ -79,8 +79,11 @@ describe('the key of a login', () => {
   it('can be written with the name of the user, which the output does not repeat', async () => {
     await using shop = await startWithDenial({ key: LOGIN_KEY });
 
-    const otherUser = await shop.run('quota', '127.0.0.1,alice', '--limit', 'only', '--reset');
-    assert.equal(otherUser.code, 1);
+    for (const mistake of ['127.0.0.1,alice', '127.0.0.1', 'bob']) {
+      const { code, stderr } = await shop.run('quota', mistake, '--limit', 'only', '--reset');
+      assert.equal(code, 1);
+      assert.match(stderr, /has the parts ip and body:username\|ip: write them in this order/);
+    }
     assert.equal(await shop.send(), 429);
 
     const reset = await shop.run('quota', '127.0.0.1,Bob', '--limit', 'only', '--reset');
