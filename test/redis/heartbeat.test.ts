@@ -5,6 +5,7 @@ import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
+import type { ProcessRole } from '../../src/redis/heartbeat.ts';
 import { Heartbeat } from '../../src/redis/heartbeat.ts';
 import type { ScriptRunner } from '../../src/redis/lua-script.ts';
 import { redisKeys } from '../../src/redis/redis-keys.ts';
@@ -27,7 +28,8 @@ async function start(assumed: number, first: Reply | undefined) {
     together: (send) => send(),
     run: async () => {
       if (reply === undefined) throw new Error('unreachable');
-      return [...reply, []];
+      const [live] = reply;
+      return [...reply, [], [], 0, [], live];
     },
   };
   const heartbeat = new Heartbeat({
@@ -117,15 +119,61 @@ describe('heartbeats in Redis', () => {
     const leaving = await join('leaving');
     const crashed = await join('crashed');
     assert.equal(crashed.live, 3);
-    const expiresAt = Number(await redis.cli('ZSCORE', keys.instances, 'crashed'));
+    const expiresAt = Number(await redis.cli('ZSCORE', keys.processes, 'crashed'));
     assert.ok(expiresAt >= before + 5_000 && expiresAt <= systemClock.now() + 5_000);
 
     await leaving.stop();
     clock.advance(1_000);
     await eventually('two are alive', () => a.live === 2);
     // As if 5 seconds had passed.
-    await redis.cli('ZADD', keys.instances, '1', 'crashed');
+    await redis.cli('ZADD', keys.processes, '1', 'crashed');
     clock.advance(1_000);
     await eventually('one is alive', () => a.live === 1);
+  });
+
+  it('count each worker for shares, and their instance once, while any of them runs', async () => {
+    await using redis = await startRedis();
+    await using gateway = await startRedisStrategy(
+      { host: '127.0.0.1', port: redis.port, database: 0 },
+      { timeoutMs: PATIENCE_MS },
+    );
+    const keys = redisKeys('team');
+    await redis.cli('ZADD', keys.topWanted, '99999999999999', 'api');
+    const publishers = new Set<string>();
+    const join = async (instance: string, role: ProcessRole): Promise<Heartbeat> => {
+      const options = { clock: new VirtualClock(), runner: gateway.connection, keys, instance };
+      const heartbeat = new Heartbeat({
+        ...options,
+        assumed: 1,
+        random: seededRandom(1),
+        resetLog: new ResetLog(silentLogger, () => {}),
+        watermarks: watermarksOn({ ...options, process: instance }),
+        onTopWanted: () => publishers.add(instance),
+      });
+      await heartbeat.start(role);
+      return heartbeat;
+    };
+    const supervisor = await join('supervisor', { kind: 'supervisor' });
+    const first = await join('first', { kind: 'worker', supervisor: 'supervisor' });
+    const second = await join('second', { kind: 'worker', supervisor: 'supervisor' });
+    const other = await join('other', { kind: 'single' });
+    const counts = async (): Promise<object> => {
+      await other.check();
+      return { processes: other.live, instances: other.instances };
+    };
+    assert.deepEqual(await counts(), { processes: 3, instances: 2 });
+    assert.deepEqual([...publishers], ['supervisor', 'other']);
+
+    // As if the supervisor had hung for 5 seconds.
+    await redis.cli('ZADD', keys.instances, '1', 'supervisor');
+    await first.check();
+    assert.deepEqual(await counts(), { processes: 3, instances: 2 });
+
+    await first.stop();
+    assert.deepEqual(await counts(), { processes: 2, instances: 2 });
+
+    await second.stop();
+    await supervisor.stop();
+    assert.deepEqual(await counts(), { processes: 1, instances: 1 });
   });
 });

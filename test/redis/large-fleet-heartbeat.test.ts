@@ -54,7 +54,7 @@ class Fixture implements ScriptRunner {
     this.calls.push({ at: this.clock.monotonic(), ttlMs: Number(ttlMs) });
     const joined = this.isRegistered ? 0 : 1;
     this.isRegistered = true;
-    return [this.size, 0, joined, [], [], 0, 0, []];
+    return [this.size, 0, joined, [], [], 0, [], this.size];
   };
 
   /** Returns the number of heartbeats in this time. */
@@ -74,11 +74,11 @@ async function register(redis: Redis, count: number): Promise<void> {
     'EVAL',
     script,
     '1',
-    KEYS.instances,
+    KEYS.processes,
     `${count}`,
     `${systemClock.now() + HOUR_MS}`,
   );
-  await redis.cli('PEXPIRE', KEYS.instances, `${HOUR_MS}`);
+  await redis.cli('PEXPIRE', KEYS.processes, `${HOUR_MS}`);
 }
 
 describe('the heartbeats of a fleet', () => {
@@ -128,6 +128,6 @@ describe('the heartbeats of a fleet', () => {
     const heartbeat = heartbeatOn(gateway.connection, clock, watermarks);
     await heartbeat.start();
     assert.equal(heartbeat.live, LARGE + 1);
-    assert.ok(Number(await redis.cli('PTTL', KEYS.instances)) > HOUR_MS / 2);
+    assert.ok(Number(await redis.cli('PTTL', KEYS.processes)) > HOUR_MS / 2);
   });
 });

@@ -42,7 +42,7 @@ async function sendAllowed({ port }: Gateway, count: number): Promise<void> {
  * next heartbeat, which renews its registration. The metrics show the supervisor's count only.
  */
 async function untilWorkersKnowEachOther(cluster: RedisCluster): Promise<void> {
-  const key = 'sluice:{fleet}:instances';
+  const key = 'sluice:{fleet}:processes';
   const node = await cluster.primaryOf(key);
   const workers = await eventually('all workers are registered', async () => {
     const names = (await node.cli('ZRANGE', key, '0', '-1')).split('\n');

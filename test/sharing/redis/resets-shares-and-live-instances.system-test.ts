@@ -176,13 +176,13 @@ describe('instances on one Redis', () => {
 /** When the first heartbeat of the live instances expires, in Unix ms. */
 async function firstLeaseEnd(redis: Redis): Promise<number> {
   return Number(
-    (await redis.cli('ZRANGE', 'fleet:{fleet}:instances', '0', '0', 'WITHSCORES')).split('\n')[1],
+    (await redis.cli('ZRANGE', 'fleet:{fleet}:processes', '0', '0', 'WITHSCORES')).split('\n')[1],
   );
 }
 
 /** Returns the longest remaining TTL of the registrations, by the clock of Redis. */
 async function longestRegistrationMs(redis: Redis): Promise<number> {
-  const last = await redis.cli('ZRANGE', 'fleet:{fleet}:instances', '-1', '-1', 'WITHSCORES');
+  const last = await redis.cli('ZRANGE', 'fleet:{fleet}:processes', '-1', '-1', 'WITHSCORES');
   const [seconds, microseconds] = (await redis.cli('TIME')).split('\n');
   return Number(last.split('\n')[1]) - (Number(seconds) * 1_000 + Number(microseconds) / 1_000);
 }
@@ -200,7 +200,7 @@ describe('a failure', () => {
     });
     await eventually(
       'all are live',
-      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '3',
+      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:processes')) === '3',
     );
     // An instance learns the number of instances with its next heartbeat. A score is the expiry
     // that the last heartbeat set.
@@ -251,7 +251,7 @@ describe('a failure', () => {
     });
     await eventually(
       'all have joined',
-      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '3',
+      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:processes')) === '3',
     );
   });
 
@@ -276,7 +276,7 @@ describe('a failure', () => {
     await eventually('both have joined again', async () => {
       const now = await live();
       assert.deepEqual(now, [2, 2]);
-      return (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '2';
+      return (await redis.cli('ZCARD', 'fleet:{fleet}:processes')) === '2';
     });
   });
 
@@ -312,7 +312,7 @@ describe('a failure', () => {
     );
     await eventually(
       'one is live',
-      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:instances')) === '1',
+      async () => (await redis.cli('ZCARD', 'fleet:{fleet}:processes')) === '1',
       { every: 50 },
     );
   });

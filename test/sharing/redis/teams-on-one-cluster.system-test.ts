@@ -96,10 +96,10 @@ describe('two teams on one cluster', () => {
       ),
     );
     for (const [team, prefix] of TEAMS.entries()) {
-      const where = await cluster.primaryOf(`${prefix}:{fleet}:instances`);
+      const where = await cluster.primaryOf(`${prefix}:{fleet}:processes`);
       await eventually('each team sees its own instances', async () => {
         return (
-          (await where.cli('ZCARD', `${prefix}:{fleet}:instances`)) ===
+          (await where.cli('ZCARD', `${prefix}:{fleet}:processes`)) ===
           String(gateways[team]?.length)
         );
       });
