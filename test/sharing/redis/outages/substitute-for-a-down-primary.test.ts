@@ -294,6 +294,27 @@ describe('shares decide', () => {
     assert.equal(await cluster.send(100, [0], client), 89);
   });
 
+  it('if two steps leave a substitute so little time that its node would seem down', async () => {
+    const cluster = await VirtualCluster.start();
+    const [slow, healthy] = cluster.others;
+    const own = cluster.client(QUOTA, { granularity: 'client' }, slow);
+    let shared = cluster.client(QUOTA, { granularity: 'shared' });
+    while (cluster.substituteShardOf(shared) !== healthy) {
+      shared = cluster.client(QUOTA, { granularity: 'shared' });
+    }
+
+    // The two steps leave 10 ms of their two timeouts.
+    slow.replyMs = CLUSTER_TIMEOUT_MS - 10;
+    cluster.home.hang();
+    healthy.replyMs = 30;
+    for (let i = 0; i < 3; i++) {
+      assert.equal((await cluster.reserve(0, own, shared)).allowed, true);
+    }
+
+    const bystander = cluster.client(QUOTA, { onFailure: 'deny' }, healthy);
+    assert.equal((await cluster.decide(0, bystander)).allowed, true);
+  });
+
   it('if the primary is out of memory, and while it recovers from that', async () => {
     const cluster = await VirtualCluster.start();
     cluster.home.refusal = FULL;
@@ -392,6 +413,24 @@ describe('an operator', () => {
     shard.takeOver();
     await cluster.recover();
     assert.deepEqual(cluster.reported, { restored: 0, missing: 0, uncertain: 0 });
+  });
+
+  it('gets no report of lost units if only a substitute misses an additional charge', async () => {
+    const cluster = await VirtualCluster.start();
+    const client = cluster.client(QUOTA, { cost: 10 });
+    const shard = cluster.substituteShardOf(client);
+    cluster.home.crash();
+    const decision = await cluster.decide(0, client);
+
+    // Three failures open the circuit breaker of the substitute's node.
+    shard.crash();
+    await cluster.send(3, [0], cluster.client(QUOTA, { onFailure: 'allow' }, shard));
+    cluster.instance(0).settle(client, decision, 25);
+
+    cluster.home.resume();
+    await cluster.finish(cluster.instance(0).close());
+    assert.equal(await cluster.used(client), 25);
+    assert.equal(cluster.reported.uncertain, 0);
   });
 
   it('resets the substitute of a key, too', async () => {
