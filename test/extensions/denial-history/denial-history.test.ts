@@ -115,6 +115,20 @@ describe('the history of denials', () => {
     assert.ok(Date.parse(after.firstAt) < Date.parse(before.firstAt) - HOUR_MS / 2);
   });
 
+  it('keeps the time of the first denial when later denials are added', async () => {
+    await using redis = await startRedis();
+    using process = await startProcess(redis);
+    await storeHistory(redis, { api: 5 });
+    const [before] = await process.history.read(ACME);
+
+    process.history.countDenial(ACME, 'api', '192.0.2.1');
+    await process.write();
+
+    const [after] = await process.history.read(ACME);
+    assert.ok(before && after);
+    assert.deepEqual([after.count, after.firstAt], [before.count + 1, before.firstAt]);
+  });
+
   it('ends each entry 24 hours after its last denial, and lists the latest first', async () => {
     await using redis = await startRedis();
     using process = await startProcess(redis);
