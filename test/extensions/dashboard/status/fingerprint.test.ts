@@ -22,6 +22,7 @@ routes:
     limits:
       - limit: per-ip
         otherwise: { upstream: cheap, requestHeaders: { set: { x-token: other-secret } } }
+  - { match: { path: /verify }, respond: { status: 200, body: verification-secret } }
   - { upstream: shop, limits: [per-key] }
 limits:
   per-ip: { key: ip, rate: 5/1m, overrides: [{ key: 10.1.0.0/16, rate: 7/1m }] }
@@ -56,6 +57,7 @@ describe('the fingerprint', () => {
     ['other-secret', 'rotated'],
     ['bypass-secret', 'rotated'],
     ['customer-secret', 'rotated'],
+    ['verification-secret', 'rotated'],
     ['pod-1', 'pod-2'],
     ['rate: 100/1m', 'rate: 100/1m\n    mode: enforce'],
     ['key: ip, rate: 5/1m', 'rate: 5/1m, key: ip'],
@@ -81,6 +83,7 @@ describe('the fingerprint', () => {
     ['POST', 'PUT'],
     ['x-bypass', 'x-skip'],
     ['x-tier', 'x-class'],
+    ['status: 200', 'status: 403'],
     ['/login', '/signin'],
     ['{ upstream: shop,', '{ upstream: cheap,'],
     ['rate: 100/1m', 'rate: 100/1m\n    mode: shadow'],
