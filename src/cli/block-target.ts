@@ -16,15 +16,14 @@ import { AdminResponseError, callAdmin, listClients } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { clientOf, unknownClientError, withoutNotes } from './client-argument.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
-import { findCustomers } from './customer-lookup.ts';
+import { AmbiguousName, findCustomers } from './customer-lookup.ts';
 import { usageError } from './program.ts';
 
 const COMMA_HINT = 'to name several clients, pass them as separate arguments, without commas';
 const BLOCK_PART_HINT = 'a block applies on all routes, and names one part';
 const UNBLOCK_PART_HINT = 'reset such a key with sluice quota --reset, or unblock one part';
 const NO_CUSTOMER = 'no customer has exactly this label or hash';
-const NO_SCOPE =
-  'to find a customer by label or hash, the token needs the scope "read" or "customers"';
+const NO_LOOKUP = 'a customer cannot be found by label or hash';
 
 /** A client to block or to unblock. */
 export interface BlockTarget {
@@ -36,18 +35,11 @@ export interface BlockTarget {
   readonly value?: string;
 }
 
-/** An argument names more than one client. */
-export class AmbiguousTarget extends Error {
-  constructor(ids: readonly string[]) {
-    super(`several clients match (use one of these IDs: ${ids.join(', ')})`);
-  }
-}
-
 /**
  * Returns the client that an argument names.
  * @param method PUT to block the client, or DELETE to unblock it
  * @throws SluiceError SLUICE_USAGE if the argument is invalid, or names no client
- * @throws AmbiguousTarget if several clients match
+ * @throws AmbiguousName if several clients match
  * @throws Error if a lookup fails
  */
 export async function targetOf(
@@ -116,40 +108,35 @@ async function lookUpTarget(
   admin: AdminListener,
 ): Promise<BlockTarget> {
   // A block can outlast the record of its customer.
-  const blocks = method === 'DELETE' && HASHED.test(text) ? await blocksOfHash(text, admin) : [];
-  const matches = blocks.length > 0 ? blocks : await readableCustomers(text, admin);
+  let matches = method === 'DELETE' && HASHED.test(text) ? await blocksOfHash(text, admin) : [];
+  let cause = NO_CUSTOMER;
+  try {
+    if (matches.length === 0) matches = await findCustomers(admin, text);
+  } catch (error) {
+    // A token that may not read customers can still name a client by its address or ID.
+    const isForbidden = error instanceof AdminResponseError && error.status === FORBIDDEN;
+    if (!isForbidden || error.detail === undefined) throw error;
+    cause = `${NO_LOOKUP}, because ${error.detail}`;
+  }
+  if (matches.length > 1) throw new AmbiguousName(matches);
 
-  const ids = matches?.map(({ client }) => client) ?? [];
-  if (ids.length > 1) throw new AmbiguousTarget(ids);
-
-  const match = matches?.[0];
+  const [match] = matches;
   if (match !== undefined) return { id: match.client, label: match.label };
 
   if (method === 'PUT' && parseDuration(text) !== undefined) {
     throw usageError(`this is a duration, and not a client (write --for ${text})`);
   }
-  throw unknownClientError(text, matches === undefined ? NO_SCOPE : NO_CUSTOMER);
+  throw unknownClientError(text, cause);
 }
 
-async function blocksOfHash(hash: string, admin: AdminListener): Promise<ListedCustomer[]> {
+async function blocksOfHash(
+  hash: string,
+  admin: AdminListener,
+): Promise<readonly ListedCustomer[]> {
   const blocks = await listClients<ListedCustomer>(admin, '/v1/blocked');
   const ofHash = blocks.filter(({ client }) => client.endsWith(`=${hash}`));
   // The list has a client twice if both a record and the configuration file block it.
   return [...new Map(ofHash.map((block) => [block.client, block])).values()];
-}
-
-/** Returns the customers with this name, or `undefined` if the token may not read customers. */
-async function readableCustomers(
-  name: string,
-  admin: AdminListener,
-): Promise<readonly ListedCustomer[] | undefined> {
-  try {
-    return await findCustomers(admin, name);
-  } catch (error) {
-    const isForbidden = error instanceof AdminResponseError && error.status === FORBIDDEN;
-    if (isForbidden && error.detail?.includes('lacks the scope')) return undefined;
-    throw error;
-  }
 }
 
 /**

@@ -87,11 +87,9 @@ export function unknownClientError(text: string, cause: string): SluiceError {
   if (hasInvalidHash(text)) return invalidHashError(text);
 
   const client = readClientOrId(text);
-  if ('error' in client) {
+  if ('error' in client && (isLikeAddress(text) || NEXT_PART.test(text))) {
     const { message, hint } = client.error;
-    if (isLikeAddress(text) || message === SEVERAL_PARTS.message) {
-      return usageError(`${message} (${hint})`);
-    }
+    return usageError(`${message} (${hint})`);
   }
 
   const example = HASHED.test(text)

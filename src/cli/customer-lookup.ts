@@ -10,6 +10,16 @@ export interface ListedCustomer extends Customer {
   readonly client: string;
 }
 
+/** Several customers have the name that the user gave. */
+export class AmbiguousName extends Error {
+  readonly matches: readonly ListedCustomer[];
+
+  constructor(matches: readonly ListedCustomer[]) {
+    super('several customers match, so nothing was changed (use one of these IDs)');
+    this.matches = matches;
+  }
+}
+
 /**
  * Returns the customers that have exactly this label, ID or hash. The name may be a key that was
  * typed by mistake, so it is sent only in a body.

@@ -14,7 +14,7 @@ import { AdminResponseError, callAdmin, listClients, printWarning } from './admi
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
-import { findCustomers, idWithLabel } from './customer-lookup.ts';
+import { AmbiguousName, findCustomers, idWithLabel } from './customer-lookup.ts';
 import { print, printError, usageError } from './program.ts';
 import { readSecretLine } from './secret-line.ts';
 import { formatTable } from './table.ts';
@@ -164,16 +164,6 @@ async function printResult(call: () => Promise<string>): Promise<number> {
   }
   await print(output);
   return 0;
-}
-
-/** Several customers have the name that the user gave. */
-class AmbiguousName extends Error {
-  readonly matches: readonly ListedCustomer[];
-
-  constructor(matches: readonly ListedCustomer[]) {
-    super('several customers match, so nothing was changed (use one of these IDs)');
-    this.matches = matches;
-  }
 }
 
 /**

@@ -121,7 +121,10 @@ describe('the names of a customer', () => {
       shop.runAs('block', 'block', 'header:x-api-key=Globex', '192.0.2.1'),
       shop.runAs('block', 'block', '--list'),
     ]);
-    assert.match(byLabel.stderr, /needs the scope "read" or "customers"/);
+    assert.match(
+      byLabel.stderr,
+      /by label or hash, because .* lacks the scope "read" or "customers"/,
+    );
     assert.deepEqual([byLabel.code, byValue.code, byValue.stderr], [2, 0, '']);
     assert.doesNotMatch(list.stdout, /label|Globex/);
     assert.equal((await shop.runAs('block', 'unblock', idOf('a'))).code, 0);
