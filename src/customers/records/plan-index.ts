@@ -8,6 +8,10 @@ type CountsByExpiry = Map<number, number>;
 export class PlanIndex {
   readonly #plans = new Map<string, CountsByExpiry>();
 
+  constructor(customers: Iterable<Customer>) {
+    for (const customer of customers) this.add(customer);
+  }
+
   /** Adds a customer, if it has a plan. */
   add(customer: Customer): void {
     this.#change(customer, 1);

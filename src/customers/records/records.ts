@@ -65,10 +65,10 @@ export class Records {
   };
   /** The values of overrides by limit and key. */
   readonly #overrides = new Map<string, Map<string, OverrideRecord>>();
-  /** Only the admin API needs these indexes, so each is built when it is first read. */
+  /** Only the admin API and the status need these indexes, so each is built on its first use. */
   #teams: TeamIndex | undefined;
   #labels: LabelIndex | undefined;
-  readonly #plans = new PlanIndex();
+  #plans: PlanIndex | undefined;
   readonly #listeners: ((changed: RecordId) => void)[] = [];
   #timers: readonly Timer[] = [];
   /** The first syncs that have yet to succeed: of this process, and of a worker's supervisor. */
@@ -278,9 +278,11 @@ export class Records {
   unknownPlans(
     known: ReadonlySet<string>,
   ): { readonly plan: string; readonly customers: number }[] {
-    return Array.from(this.#plans.plans())
+    this.#plans ??= new PlanIndex(this.#clients.customer.values());
+    const index = this.#plans;
+    return Array.from(index.plans())
       .filter((plan) => !known.has(plan))
-      .map((plan) => ({ plan, customers: this.#plans.count(plan, this.#clock.now()) }))
+      .map((plan) => ({ plan, customers: index.count(plan, this.#clock.now()) }))
       .filter(({ customers }) => customers > 0);
   }
 
@@ -389,7 +391,7 @@ export class Records {
     if (former !== undefined) {
       this.#teams?.remove(client, former);
       this.#labels?.remove(client, former);
-      this.#plans.remove(former);
+      this.#plans?.remove(former);
     }
 
     setOrDelete(customers, client, value);
@@ -397,7 +399,7 @@ export class Records {
     if (current !== undefined) {
       this.#teams?.add(client, current);
       this.#labels?.add(client, current);
-      this.#plans.add(current);
+      this.#plans?.add(current);
     }
   }
 
