@@ -18,7 +18,7 @@ const scripts = globSync(['lua/*.lua', 'lua/extensions/*.lua']).map((file) => [
   basename(file),
   loadScript(basename(file, '.lua')).source,
 ]);
-const assets = globSync('src/extensions/dashboard/page/assets/*.{css,html,js,svg}');
+const assets = globSync('src/extensions/dashboard/{page/assets,presentation}/*.{css,html,js,svg}');
 const pagePaths = new Map([
   ...assets.map((path) => [basename(path), path] as const),
   ...packageFiles(),

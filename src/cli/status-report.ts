@@ -1,16 +1,21 @@
-/** Prepares the dashboard's verdict for a terminal, which has neither links nor buttons. */
+/**
+ * Prepares the verdict of an instance for a terminal, which has neither links nor buttons. The
+ * sentences of its problems come from `extensions/dashboard/status/rules/`.
+ */
 import assert from 'node:assert/strict';
 import { printable } from '../base/text/printable.ts';
 import {
   answeredLines,
   fleetWarning,
   trafficScope,
-} from '../extensions/dashboard/page/assets/coverage.js';
-import { statusCells } from '../extensions/dashboard/page/assets/fleet-problems.js';
-import type { Problem } from '../extensions/dashboard/page/assets/problem.js';
-import { SIGNS } from '../extensions/dashboard/page/assets/problem.js';
-import { verdictOf } from '../extensions/dashboard/page/assets/verdict.js';
+} from '../extensions/dashboard/presentation/coverage.js';
+import {
+  SIGNS,
+  statusCells,
+  withLocalTimes,
+} from '../extensions/dashboard/presentation/problem-text.js';
 import type { Snapshot } from '../extensions/dashboard/snapshot/snapshot-schema.ts';
+import type { Problem } from '../extensions/dashboard/status/verdict-schema.ts';
 import { formatTable } from './table.ts';
 
 /** The result of `sluice status`, as `--json` prints it. */
@@ -30,9 +35,7 @@ export interface StatusReport {
   readonly fleet?: FleetReport;
 }
 
-interface ReportedProblem extends Pick<Problem, 'level' | 'title'> {
-  readonly details: readonly string[];
-}
+type ReportedProblem = Pick<Problem, 'level' | 'title' | 'details'>;
 
 type Statuses = NonNullable<Snapshot['statuses']>;
 
@@ -55,32 +58,32 @@ const BLOCK_HINT =
 const ALONE = 'This instance uses neither Redis nor peers, so it knows no other instances.';
 const COLUMNS = ['instance', 'version', 'fingerprint', 'worst problem'];
 
-/** Judges the snapshot that the admin listener at `url` has sent. */
+/** Presents the snapshot that the admin listener at `url` has sent. */
 export function statusReport(snapshot: Snapshot, url: string, asksFleet: boolean): StatusReport {
-  const { level, problems, calm, healthy, notes } = verdictOf(snapshot);
+  const { level, title, problems, healthy, notes } = snapshot.verdict;
   return {
     instance: snapshot.instance,
     host: snapshot.host,
     url,
     level,
-    title: (problems[0] ?? calm).title,
-    problems: problems.map((problem) => reportedProblem(problem, url)),
+    title,
+    problems: problems.map((problem) => reportedProblem(problem, url, snapshot.at)),
     healthy,
     notes,
     ...(asksFleet && { fleet: fleetReport(snapshot) }),
   };
 }
 
-function reportedProblem(problem: Problem, url: string): ReportedProblem {
-  const { level, title, more, link, suspects } = problem;
-  const details = more.flatMap((line) => line || []);
+function reportedProblem(problem: Problem, url: string, at: string): ReportedProblem {
+  const { level, title, link, suspects } = problem;
+  const details = withLocalTimes(problem.details, at);
   if (suspects !== undefined) details.push(BLOCK_HINT);
   if (link !== undefined) details.push(`${link.text} (${url}/${link.href})`);
   return { level, title, details };
 }
 
 function fleetReport(snapshot: Snapshot): FleetReport {
-  const { statuses, traffic, fleet } = snapshot;
+  const { statuses, traffic, fleet, at } = snapshot;
   assert(statuses !== undefined, 'a snapshot of the fleet has statuses');
   const { answered, withoutStatus, fingerprints, instances } = statuses;
 
@@ -97,7 +100,7 @@ function fleetReport(snapshot: Snapshot): FleetReport {
     sample: fleet?.sampledFrom !== undefined,
     complete: isCovered && withoutStatus === 0,
     fingerprints,
-    instances,
+    instances: instances.map((row) => ({ ...row, details: withLocalTimes(row.details, at) })),
     details: details.filter((line) => line !== ''),
   };
 }

@@ -64,6 +64,10 @@ async function fetchSnapshot(admin: AdminListener, asksFleet: boolean): Promise<
     throw lacksRoute ? new Error(wrongAddress, { cause: error }) : error;
   }
   if (!isSnapshot(body)) throw new Error(wrongAddress);
+  if (body.verdict === undefined) {
+    const instance = `${admin.url} runs Sluice ${body.version}`;
+    throw new Error(`${instance}, which sends no status (use the same version as the instance)`);
+  }
   return body;
 }
 

@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { describe, it } from 'node:test';
+import manifest from '../../package.json' with { type: 'json' };
+import { verdictOf } from '../../src/extensions/dashboard/status/rules/verdict.ts';
 import { request } from '../support/clients/http.ts';
 import { startAdminOnly } from '../support/instances/admin-server.ts';
 import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
@@ -147,7 +149,7 @@ describe('sluice status', () => {
     snapshot.crowd.surge = { since: snapshot.at, usualAddresses: 5 };
     snapshot.crowd.requests = 100;
     snapshot.crowd.userAgents = [{ name: 'bot\x1b[2J\x9b\u202e\nHealthy: all', requests: 90 }];
-    await using server = await startJsonServer(snapshot);
+    await using server = await startJsonServer({ ...snapshot, verdict: verdictOf(snapshot) });
 
     const text = (await status(server.port)).stdout;
     assert.match(text, /⚠ Data cannot be saved.*! Sudden crowd.*sluice top --crowd/s);
@@ -187,11 +189,11 @@ describe('sluice status', () => {
     }
     await using notFound = await startJsonServer({}, 404);
     await assertError(notFound.port, /is not the admin listener of Sluice/);
-    await using newer = await startJsonServer({
-      version: '99.0.0',
-      instance: 'a',
-      notReadyReasons: [],
-    });
-    await assertError(newer.port, /runs Sluice 99\.0\.0.*use the same version/);
+
+    const unjudged = { version: manifest.version, instance: 'a', notReadyReasons: [] };
+    await using older = await startJsonServer(unjudged);
+    await assertError(older.port, /which sends no status \(use the same version/);
+    await using newer = await startJsonServer({ ...unjudged, version: '99.0.0', verdict: {} });
+    await assertError(newer.port, /runs Sluice 99\.0\.0.*cannot read.*use the same version/);
   });
 });

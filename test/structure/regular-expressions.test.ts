@@ -31,12 +31,12 @@ const EXCEPTIONS = [
     reason: 'It reads the IDs and names of keys, in which long values are hashed or cut.',
   },
   {
-    file: 'extensions/dashboard/page/assets/format.js',
+    file: 'extensions/dashboard/presentation/format.js',
     expression: /(?:[^,=]+=)?sha256=([\w-]{8})[\w-]+/g,
     reason: 'It reads the IDs and names of keys, in which long values are hashed or cut.',
   },
   {
-    file: 'extensions/dashboard/page/assets/format.js',
+    file: 'extensions/dashboard/presentation/format.js',
     expression: /jwt[:@][^,=]*\/([^,=]+)=([^,]+)/g,
     reason: 'It reads the IDs and names of keys, in which long values are hashed or cut.',
   },

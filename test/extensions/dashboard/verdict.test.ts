@@ -1,8 +1,8 @@
 /** The verdict on a snapshot, which the dashboard, `sluice status` and other instances show. */
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { verdictOf } from '../../../src/extensions/dashboard/page/assets/verdict.js';
 import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
+import { verdictOf } from '../../../src/extensions/dashboard/status/rules/verdict.ts';
 import { startAdminOnly } from '../../support/instances/admin-server.ts';
 
 type Upstream = Snapshot['upstreams'][number];
@@ -249,7 +249,7 @@ describe('the verdict', () => {
         verdict.problems.map(({ title }) => title),
         titles,
       );
-      assert.deepEqual([verdict.level, verdict.worst.level], [level, level]);
+      assert.equal(verdict.level, level);
     });
   }
 
@@ -261,7 +261,8 @@ describe('the verdict', () => {
   });
 
   it('advises to start a server only while it is failing', () => {
-    const adviceOf = (changes: Changes) => verdictOf({ ...idle, ...changes }).worst.more.join();
+    const adviceOf = (changes: Changes) =>
+      verdictOf({ ...idle, ...changes }).problems[0]?.details.join() ?? '';
     assert.match(adviceOf(SHOP_IS_DOWN), /ECONNREFUSED: start the server/);
     assert.match(adviceOf(shop({ servers: [BACK], failedShare: 0.5 })), /ECONNREFUSED$/);
   });

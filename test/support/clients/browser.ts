@@ -2,6 +2,8 @@
 import assert from 'node:assert/strict';
 import type { Browser, BrowserContextOptions, Page } from 'playwright-core';
 import { chromium } from 'playwright-core';
+import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
+import { verdictOf } from '../../../src/extensions/dashboard/status/rules/verdict.ts';
 import { requireServer } from '../servers/servers.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 
@@ -22,33 +24,32 @@ export interface PageOptions extends BrowserContextOptions {
 }
 
 /**
- * A script for the browser, which clears `slow` in each snapshot if the median call has really
- * taken 20 ms. A warning about a fast Redis still appears. The same warning of other instances is
- * cleared, too.
+ * Clears `slow` in a snapshot if the median call has really taken 20 ms. A warning about a fast
+ * Redis still appears. The same warning of other instances is cleared, too.
  */
-const IGNORE_SLOW_REDIS = `{
-  const { json } = Response.prototype;
-  Response.prototype.json = async function () {
-    const body = await json.call(this);
-    for (const calls of body?.store ? [body.store, ...body.store.nodes] : []) {
-      if (calls.latency?.p50 >= 0.02) calls.slow = false;
-    }
-    for (const row of body?.statuses?.instances ?? []) {
-      if (/Redis.* slow$/.test(row.title)) Object.assign(row, { level: 'good', title: 'No problems' });
-    }
-    return body;
-  };
-}`;
+function ignoreSlowRedis({ store, statuses }: Snapshot): void {
+  for (const calls of store ? [store, ...store.nodes] : []) {
+    if ((calls.latency?.p50 ?? 0) >= 0.02) calls.slow = false;
+  }
+  for (const row of statuses?.instances ?? []) {
+    if (/Redis.* slow$/.test(row.title))
+      Object.assign(row, { level: 'good', title: 'No problems' });
+  }
+}
 
-/** A script for the browser, which clears `overloaded` in each snapshot if there is real lag. */
-const IGNORE_OVERLOAD = `{
+/** Clears `overloaded` in a snapshot if there is real lag. */
+function ignoreOverload({ traffic }: Snapshot): void {
+  for (const { eventLoop } of traffic.byInstance) {
+    if (eventLoop !== undefined && eventLoop.lag.p99 >= 0.02) eventLoop.overloaded = false;
+  }
+}
+
+/** A script for the browser, which passes each snapshot through `ignoreLoad` in this process. */
+const IGNORE_LOAD = `{
   const { json } = Response.prototype;
   Response.prototype.json = async function () {
     const body = await json.call(this);
-    for (const { eventLoop } of body?.traffic?.byInstance ?? []) {
-      if (eventLoop?.lag.p99 >= 0.02) eventLoop.overloaded = false;
-    }
-    return body;
+    return body?.verdict ? JSON.parse(await ignoreLoad(JSON.stringify(body))) : body;
   };
 }`;
 
@@ -139,8 +140,15 @@ export async function openPage(
   });
   await page.addInitScript(WATCH_OVERFLOW);
   await page.addInitScript(BE_PATIENT);
-  if (ignoresSlowRedis) await page.addInitScript(IGNORE_SLOW_REDIS);
-  if (!showsOverload) await page.addInitScript(IGNORE_OVERLOAD);
+  await page.exposeFunction('ignoreLoad', (json: string) => {
+    const snapshot = JSON.parse(json) as Snapshot;
+    if (ignoresSlowRedis) ignoreSlowRedis(snapshot);
+    if (!showsOverload) ignoreOverload(snapshot);
+    // Usually nothing has changed, and the page shows the verdict that the instance has sent.
+    if (JSON.stringify(snapshot) === json) return json;
+    return JSON.stringify({ ...snapshot, verdict: verdictOf(snapshot) });
+  });
+  await page.addInitScript(IGNORE_LOAD);
   await page.goto(url);
 
   const close = async (): Promise<void> => {

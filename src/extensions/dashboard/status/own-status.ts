@@ -1,9 +1,9 @@
 /** Judges the snapshot of this instance by the rules of the dashboard, for other instances. */
 import type { DashboardDeps } from '../dashboard-deps.ts';
-import { verdictOf } from '../page/assets/verdict.js';
 import { snapshot } from '../snapshot/snapshot.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { MAX_DETAILS, MAX_LINE_LENGTH } from './instance-status.ts';
+import { judge } from './rules/verdict.ts';
 
 /**
  * The titles for the reasons why an instance is not ready during a rollout. If these reasons
@@ -29,14 +29,15 @@ export function ownStatus(deps: DashboardDeps): InstanceStatus {
     return { ...identity, inTransition: true, level: 'info', title, details: [], otherProblems: 0 };
   }
 
-  const { worst, problems } = verdictOf({ ...snapshot(deps, undefined, undefined), scopes: [] });
-  const details = worst.more.flatMap((line) => line || []).slice(0, MAX_DETAILS);
+  const verdict = judge({ ...snapshot(deps, undefined, undefined), scopes: [] }, deps.errors);
+  const { level, problems } = verdict;
+  const worst = problems.find((problem) => problem.level === level) ?? { ...verdict, details: [] };
   return {
     ...identity,
     inTransition: false,
-    level: worst.level,
+    level,
     title: worst.title.slice(0, MAX_LINE_LENGTH),
-    details: details.map((line) => line.slice(0, MAX_LINE_LENGTH)),
+    details: worst.details.slice(0, MAX_DETAILS).map((line) => line.slice(0, MAX_LINE_LENGTH)),
     otherProblems: Math.max(0, problems.length - 1),
   };
 }

@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test';
 import type { Browser } from 'playwright-core';
 import { parse, stringify } from 'yaml';
 import type { Snapshot } from '../../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
+import { verdictOf } from '../../../../src/extensions/dashboard/status/rules/verdict.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
@@ -13,16 +14,24 @@ import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 const PHONE = { viewport: { width: 360, height: 740 } };
 
 /** Adds an overload, a slow upstream and a proxy that is not trusted. */
-function withThreeProblems(snapshot: Snapshot) {
+function withThreeProblems(snapshot: Snapshot): Snapshot {
   const { traffic, upstreams, at } = snapshot;
   const eventLoop = { lag: { p50: 0.1, p99: 0.4 }, overloaded: true };
-  const slow = { seconds: 0.9, usualSeconds: 0.05, since: at, unanswered: 0, routes: [] };
-  return {
+  const slow = {
+    seconds: 0.9,
+    usualSeconds: 0.05,
+    since: at,
+    unanswered: 0,
+    routes: [],
+    routesLeftOut: 0,
+  };
+  const changed = {
     ...snapshot,
     untrustedProxies: ['10.0.0.7'],
     upstreams: upstreams.map((upstream) => ({ ...upstream, slow })),
     traffic: { ...traffic, byInstance: traffic.byInstance.map((each) => ({ ...each, eventLoop })) },
   };
+  return { ...changed, verdict: verdictOf(changed) };
 }
 
 describe('the dashboard on a phone', () => {

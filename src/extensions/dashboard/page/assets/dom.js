@@ -1,5 +1,7 @@
 /** Creates elements from text only, so that text from clients cannot become markup. */
 
+const HOUR_MS = 3_600_000;
+
 /** Matches a port, together with its host if that is an IPv4 address. */
 const WITH_PORT = /((?:\b\d{1,3}(?:\.\d{1,3}){3})?:\d+\b)/;
 
@@ -106,4 +108,12 @@ export class Rows {
       row.show(item);
     }
   }
+}
+
+/**
+ * @param {string} hours the choice in a form; empty for no end
+ * @returns {string | undefined} the value of `expires` for a record
+ */
+export function expiryAfter(hours) {
+  return hours === '' ? undefined : new Date(Date.now() + Number(hours) * HOUR_MS).toISOString();
 }

@@ -1,7 +1,7 @@
 /** The form in the dialog of a client that gives it another rate, by an override of its key. */
 import { callApi } from './api.js';
-import { byId, setText } from './dom.js';
-import { expiryAfter, untilText } from './format.js';
+import { byId, expiryAfter, setText } from './dom.js';
+import { untilText } from './format.js';
 
 /** @typedef {import('../../../../admin/schemas.ts').LimitSummary} Limit */
 /** @typedef {import('../../../../customers/records/record.ts').OverrideRecord} Override */

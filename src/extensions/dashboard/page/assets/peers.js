@@ -1,7 +1,6 @@
 /** Peers and leaders. */
 import { byId, el, rebuild, setAddressText, setText, th } from './dom.js';
-import { lagText } from './event-loops.js';
-import { ago, count, plural } from './format.js';
+import { ago, count, lagText, plural } from './format.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 

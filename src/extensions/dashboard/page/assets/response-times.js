@@ -1,8 +1,7 @@
 /** Shows how long upstreams have taken to answer. */
 import { TimeChart } from './chart.js';
 import { byId, el, setText } from './dom.js';
-import { secondsText } from './format.js';
-import { unansweredText } from './upstream-problems.js';
+import { secondsText, unansweredText } from './format.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 

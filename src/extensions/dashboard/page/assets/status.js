@@ -1,16 +1,15 @@
 /** What is wrong, who is affected, and what works. Signs and words say it, not colors alone. */
 import { openSuspect } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
-import { bad, SIGNS, stableTitle } from './problem.js';
-import { verdictOf } from './verdict.js';
+import { SIGNS, stableTitle, withLocalTimes } from './problem-text.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
-/** @typedef {import('./problem.js').Problem} Problem */
+/** @typedef {import('../../status/verdict-schema.ts').Problem} Problem */
 
 class BlockButton {
   element = el('button', { type: 'button', class: 'small' });
 
-  /** @param {import('./problem.js').Suspect} suspect */
+  /** @param {import('../../status/verdict-schema.ts').Suspect} suspect */
   show(suspect) {
     setText(this.element, `Block this ${suspect.kind}…`);
     this.element.onclick = () => openSuspect(suspect);
@@ -31,11 +30,11 @@ class Row {
   element = el('li', {}, this.heading, this.body);
 
   /** @param {Problem} problem */
-  show({ level, title, more, link, suspects = [] }) {
+  show({ level, title, details, link, suspects = [] }) {
     this.element.dataset['level'] = level;
     setText(this.#sign, SIGNS[level]);
     setText(this.#title, title);
-    setText(this.#lines, more.filter(Boolean).join('\n') + (link ? '\n' : ''));
+    setText(this.#lines, details.join('\n') + (link ? '\n' : ''));
 
     this.#link.hidden = link === undefined;
     setText(this.#link, link?.text ?? '');
@@ -96,8 +95,11 @@ export class Status {
   show(snapshot, isLost) {
     byId('connecting').hidden = true;
 
-    const verdict = snapshot && verdictOf(snapshot);
-    const problems = [...(isLost ? [lost(snapshot)] : []), ...(verdict?.problems ?? [])];
+    const verdict = snapshot?.verdict;
+    const problems = [
+      ...(isLost ? [lost(snapshot)] : []),
+      ...(snapshot ? problemsOf(snapshot) : []),
+    ];
     const notes = verdict?.notes ?? [];
 
     const [first, ...others] = problems;
@@ -107,7 +109,7 @@ export class Status {
       const worstLevel = isLost || verdict === undefined ? 'bad' : verdict.level;
       document.title = `${SIGNS[worstLevel]} Sluice`;
     } else if (verdict !== undefined) {
-      this.#first.show([{ ...verdict.calm, more: notes }]);
+      this.#first.show([{ level: verdict.level, title: verdict.title, details: notes }]);
       setText(this.#healthy, '');
       document.title = 'Sluice';
     }
@@ -128,8 +130,17 @@ export class Status {
   }
 }
 
-/** @param {Snapshot | undefined} snapshot */
+/** @param {Snapshot} snapshot */
+function problemsOf({ verdict, at }) {
+  return verdict.problems.map((each) => ({ ...each, details: withLocalTimes(each.details, at) }));
+}
+
+/**
+ * @param {Snapshot | undefined} snapshot
+ * @returns {Problem}
+ */
 function lost(snapshot) {
   const time = snapshot && new Date(snapshot.at).toLocaleTimeString('en-GB');
-  return bad('This instance is unreachable', time && `The data below was last updated at ${time}`);
+  const details = time ? [`The data below was last updated at ${time}`] : [];
+  return { level: 'bad', title: 'This instance is unreachable', details };
 }

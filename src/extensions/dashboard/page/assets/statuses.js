@@ -1,7 +1,7 @@
 /** The table with the version, the fingerprint and the worst problem of each instance. */
 import { answeredLines } from './coverage.js';
 import { byId, el, rebuild, setText, th } from './dom.js';
-import { statusCells } from './fleet-problems.js';
+import { statusCells } from './problem-text.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 

@@ -1,7 +1,6 @@
 /** Traffic and latency of the upstreams, and the state and last error of their servers. */
 import { byId, el, Rows, setAddressText, setText, th } from './dom.js';
 import { ago, amount, causeOf, count, percent, plural, secondsText } from './format.js';
-import { hasHighErrorRate } from './upstream-problems.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {Snapshot['upstreams'][number]} Upstream */
@@ -58,9 +57,12 @@ function levelOf(state, problem) {
   return problem === undefined ? 'good' : 'warn';
 }
 
-/** @param {Upstream} upstream */
-function problemOf(upstream) {
-  if (hasHighErrorRate(upstream)) return 'the upstream fails requests';
+/**
+ * @param {Upstream} upstream
+ * @param {boolean} hasErrors
+ */
+function problemOf(upstream, hasErrors) {
+  if (hasErrors) return 'the upstream fails requests';
   return upstream.slow === undefined ? undefined : 'the upstream is slow';
 }
 
@@ -72,8 +74,8 @@ class Group {
   /** @type {Rows<ServerAt>} */
   #servers = new Rows(this.element, () => new ServerRow());
 
-  /** @param {{ readonly upstream: Upstream, readonly at: string }} item */
-  show({ upstream, at }) {
+  /** @param {{ readonly upstream: Upstream, readonly snapshot: Snapshot }} item */
+  show({ upstream, snapshot: { at, verdict } }) {
     const { name, requestsPerSecond, failedShare, latency, servers, serversLeftOut } = upstream;
     setText(
       this.#name,
@@ -87,9 +89,10 @@ class Group {
       ...times,
     ];
     for (const [i, cell] of this.#numbers.entries()) setText(cell, texts[i] ?? '');
-    this.#numbers[1]?.classList.toggle('failed', hasHighErrorRate(upstream));
+    const hasErrors = verdict.upstreamsWithErrors.includes(name);
+    this.#numbers[1]?.classList.toggle('failed', hasErrors);
 
-    const problem = problemOf(upstream);
+    const problem = problemOf(upstream, hasErrors);
     this.#servers.show(servers.map((server) => ({ server, at, problem })));
   }
 }
@@ -100,9 +103,10 @@ export class Upstreams {
   #note = byId('upstreams-note');
 
   /** @param {Snapshot} snapshot */
-  show({ upstreams, upstreamsLeftOut, at }) {
+  show(snapshot) {
+    const { upstreams, upstreamsLeftOut } = snapshot;
     const leftOut = upstreamsLeftOut === 0 ? '' : `; ${count(upstreamsLeftOut)} more not listed`;
     setText(this.#note, `Last minute; latency includes the whole response${leftOut}`);
-    this.#rows.show(upstreams.map((upstream) => ({ upstream, at })));
+    this.#rows.show(upstreams.map((upstream) => ({ upstream, snapshot })));
   }
 }

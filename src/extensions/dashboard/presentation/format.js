@@ -1,7 +1,6 @@
 /** Formats numbers. A narrow no-break space precedes the unit. */
 
 const GAP = '\u202f';
-const HOUR_MS = 3_600_000;
 const whole = lazyFormat('en-GB', { maximumFractionDigits: 0 });
 
 /**
@@ -121,6 +120,15 @@ export function latencyText({ p50, p99 }) {
 }
 
 /**
+ * Returns the lag for a table, or a dash if the instance has not reported it.
+ * @param {{ readonly lag: { readonly p99: number }, readonly overloaded: boolean }} [eventLoop]
+ */
+export function lagText(eventLoop) {
+  if (eventLoop === undefined) return '–';
+  return secondsText(eventLoop.lag.p99) + (eventLoop.overloaded ? ', overloaded' : '');
+}
+
+/**
  * @param {number} seconds
  * @returns {string} 1,260 s
  */
@@ -169,6 +177,11 @@ export function timeOf(iso, now) {
  */
 export function plural(n, one, many = `${one}s`) {
   return `${count(n)} ${n === 1 ? one : many}`;
+}
+
+/** @param {number} requests */
+export function unansweredText(requests) {
+  return plural(requests, 'unanswered request');
 }
 
 /**
@@ -244,14 +257,6 @@ export function withDistinctLabels(clients) {
 export function planText({ plan, overridden }) {
   if (overridden) return 'override';
   return plan === undefined ? '' : `plan ${plan}`;
-}
-
-/**
- * @param {string} hours the choice in a form; empty for no end
- * @returns {string | undefined} the value of `expires` for a record
- */
-export function expiryAfter(hours) {
-  return hours === '' ? undefined : new Date(Date.now() + Number(hours) * HOUR_MS).toISOString();
 }
 
 /**

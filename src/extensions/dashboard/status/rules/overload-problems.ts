@@ -1,24 +1,22 @@
-/** Shows the event loop lag of instances, and names those that lack CPU time. */
-import { listed, plural, secondsText } from './format.js';
-
-/** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
-/** @typedef {Snapshot['traffic']['byInstance'][number]['eventLoop']} EventLoop */
+/** Names the instances that lack CPU time, as the lag of their event loops shows. */
+import { listed, plural, secondsText } from '../../presentation/format.js';
+import type { SnapshotData } from '../../snapshot/snapshot-schema.ts';
+import type { Problem } from '../verdict-schema.ts';
 
 /** The title of an overload in the snapshot of a single instance. */
 export const OVERLOADED = 'This instance is overloaded';
 
-/** @param {Snapshot} snapshot */
-export function overloadedInstances({ traffic }) {
+export function overloadedInstances({
+  traffic,
+}: SnapshotData): SnapshotData['traffic']['byInstance'] {
   return traffic.byInstance.filter(({ eventLoop }) => eventLoop?.overloaded);
 }
 
 /**
  * Names the overloaded instances. The title has no lag, because screen readers announce each
  * change of a title.
- * @param {Snapshot} snapshot
- * @returns {import('./problem.js').Problem[]}
  */
-export function overloadProblems(snapshot) {
+export function overloadProblems(snapshot: SnapshotData): Problem[] {
   const overloaded = overloadedInstances(snapshot);
   if (overloaded.length === 0) return [];
 
@@ -35,19 +33,10 @@ export function overloadProblems(snapshot) {
     ...(snapshot.store ? ['Redis'] : []),
   ];
   const effect = affected.length > 0 ? `, which can make ${affected.join(' and ')} seem slow` : '';
-  const more = [
+  const details = [
     `Event loop lag on ${names}: p99 up to ${lag}`,
     `Requests wait for CPU time${effect}`,
     'Raise the CPU limit, or add workers or instances',
   ];
-  return [{ level: 'warn', title, more }];
-}
-
-/**
- * Returns the lag for a table, or a dash if the instance has not reported it.
- * @param {EventLoop} eventLoop
- */
-export function lagText(eventLoop) {
-  if (eventLoop === undefined) return '–';
-  return secondsText(eventLoop.lag.p99) + (eventLoop.overloaded ? ', overloaded' : '');
+  return [{ level: 'warn', title, details }];
 }

@@ -1,29 +1,18 @@
 /** Describes which instances a snapshot covers, and which are missing. */
 import { count, plural } from './format.js';
 
-/** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
+/** @typedef {import('../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 
 /**
  * Explains why instances are missing. The string is empty if that is normal, or if none is missing.
  * @param {Snapshot} snapshot
  */
-export function fleetWarning(snapshot) {
-  const error = snapshot.fleet?.error;
+export function fleetWarning({ fleet }) {
+  const { error, unresponsive = 0 } = fleet ?? {};
   if (error !== undefined) {
     return `Only this instance is shown. The others cannot be asked: ${error}.`;
   }
-  const unresponsive = unresponsiveOf(snapshot);
   return unresponsive > 0 ? `Incomplete: no data from ${plural(unresponsive, 'instance')}.` : '';
-}
-
-/**
- * Counts the instances whose missing data is a problem. The first line and the warning below it
- * both use this number, so they agree.
- * @param {Snapshot} snapshot
- */
-export function unresponsiveOf({ fleet, peersLeftOut }) {
-  // If there are too many peers to list, only a part of them is asked.
-  return fleet === undefined || peersLeftOut > 0 ? 0 : fleet.unresponsive;
 }
 
 /**

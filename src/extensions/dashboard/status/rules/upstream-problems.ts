@@ -6,16 +6,16 @@ import {
   count,
   listed,
   percent,
-  plural,
   secondsText,
-  timeOf,
-} from './format.js';
-import { bad, warn } from './problem.js';
-import { SCRAPERS_RECIPE, TENANT_RECIPE } from './recipes.js';
+  unansweredText,
+} from '../../presentation/format.js';
+import { SCRAPERS_RECIPE, TENANT_RECIPE } from '../../presentation/recipes.js';
+import type { SnapshotData } from '../../snapshot/snapshot-schema.ts';
+import type { Problem } from '../verdict-schema.ts';
+import { bad, warn } from './problem.ts';
 
-/** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
-/** @typedef {Snapshot['upstreams'][number]} Upstream */
-/** @typedef {import('./problem.js').Problem} Problem */
+type Upstream = SnapshotData['upstreams'][number];
+type Server = Upstream['servers'][number];
 
 /** An upstream that fails at least this share of its requests is a problem. */
 const MAX_FAILED = 0.05;
@@ -33,11 +33,9 @@ const SUCCESSES_AFTER_SCATTERED_FAILURES = 100;
 /**
  * Describes the present state of an upstream. The failed share is an average of the last minute, so
  * it is stated only if the upstream is neither down nor has recovered.
- * @param {Upstream} upstream
- * @param {string} at the time of the snapshot
- * @returns {Problem[]}
+ * @param at the time of the snapshot
  */
-export function upstreamProblems(upstream, at) {
+export function upstreamProblems(upstream: Upstream, at: string): Problem[] {
   const { name, servers, serversLeftOut, failedShare = 0, routes, routesLeftOut } = upstream;
   const failing = failingServers(upstream);
   const cause = likelyCause(upstream, at);
@@ -63,9 +61,12 @@ export function upstreamProblems(upstream, at) {
 
 /**
  * Returns whether many requests have failed in the last minute, and the upstream has not recovered.
- * @param {Upstream} upstream
  */
-export function hasHighErrorRate({ failedShare = 0, successStreak, lastFailureStreak }) {
+export function hasHighErrorRate({
+  failedShare = 0,
+  successStreak,
+  lastFailureStreak,
+}: Upstream): boolean {
   const wasOutage = lastFailureStreak >= FAILURES_OF_OUTAGE;
   const needed = wasOutage ? SUCCESSES_AFTER_OUTAGE : SUCCESSES_AFTER_SCATTERED_FAILURES;
   return failedShare >= MAX_FAILED && successStreak < needed;
@@ -74,9 +75,8 @@ export function hasHighErrorRate({ failedShare = 0, successStreak, lastFailureSt
 /**
  * Returns the servers that do not work. A worker reports a server as failing until that worker
  * sends it another request, even if the requests of other workers succeed.
- * @param {Upstream} upstream
  */
-function failingServers({ servers, serversLeftOut, successStreak }) {
+function failingServers({ servers, serversLeftOut, successStreak }: Upstream): Server[] {
   const isEachFailing = serversLeftOut === 0 && servers.every(({ state }) => state === 'failing');
   const isOutdated = isEachFailing && successStreak > 0;
   return isOutdated ? [] : servers.filter(({ state }) => state !== 'healthy');
@@ -85,9 +85,14 @@ function failingServers({ servers, serversLeftOut, successStreak }) {
 /**
  * Returns whether an upstream whose listed servers are all failing has an outage. Without traffic,
  * only health checks can show that.
- * @param {Upstream} upstream
  */
-function isDown({ servers, serversLeftOut, requestsPerSecond, successStreak, lastFailureStreak }) {
+function isDown({
+  servers,
+  serversLeftOut,
+  requestsPerSecond,
+  successStreak,
+  lastFailureStreak,
+}: Upstream): boolean {
   if (successStreak === 0 && lastFailureStreak >= FAILURES_OF_OUTAGE) return true;
   if (requestsPerSecond > 0 || serversLeftOut > 0) return false;
   return servers.every(({ failures }) => failures >= FAILURES_OF_OUTAGE);
@@ -96,10 +101,9 @@ function isDown({ servers, serversLeftOut, requestsPerSecond, successStreak, las
 /**
  * Describes the newest error of the servers. The error of a server that works again counts only if
  * it is recent, and has no advice, such as to start the server.
- * @param {Upstream} upstream
- * @param {string} at the time of the snapshot
+ * @param at the time of the snapshot
  */
-function likelyCause(upstream, at) {
+function likelyCause(upstream: Upstream, at: string): string {
   const current = newestError(failingServers(upstream));
   if (current !== undefined) return causeOf(current);
 
@@ -110,8 +114,7 @@ function likelyCause(upstream, at) {
   return 'It responds with errors (5xx) or not at all: see its log';
 }
 
-/** @param {Upstream['servers']} servers */
-function newestError(servers) {
+function newestError(servers: Upstream['servers']): Server['lastError'] {
   const errors = servers.flatMap(({ lastError }) => lastError ?? []);
   return errors.toSorted((a, b) => b.at.localeCompare(a.at))[0];
 }
@@ -119,11 +122,8 @@ function newestError(servers) {
 /**
  * Returns the problem of an upstream that is much slower than usual. Its title has no numbers,
  * because screen readers announce each change of a title.
- * @param {Upstream} upstream
- * @param {Snapshot} snapshot
- * @returns {Problem[]}
  */
-export function slownessProblems({ name, slow }, { at, crowd }) {
+export function slownessProblems({ name, slow }: Upstream, { crowd }: SnapshotData): Problem[] {
   if (slow === undefined) return [];
 
   const { seconds, usualSeconds, since, unanswered, routes, routesLeftOut, client } = slow;
@@ -131,30 +131,18 @@ export function slownessProblems({ name, slow }, { at, crowd }) {
   const waiting = unanswered > 0 ? `; ${unansweredText(unanswered)}` : '';
   // A limit for each client does not help against a crowd.
   const suspectsCrowd = client === undefined && crowd.surge !== undefined;
-  return [
-    {
-      level: 'bad',
-      isSlowness: true,
-      title: `${name} is much slower than usual`,
-      more: [
-        `Requests wait ${times}, since ${timeOf(since, at)}${waiting}`,
-        client && clientText(client),
-        suspectsCrowd ? 'A sudden crowd of clients may be the cause' : undefined,
-        routes.length > 0 ? `Affected routes: ${listed(routes, routesLeftOut)}` : undefined,
-      ],
-      link: suspectsCrowd ? SCRAPERS_RECIPE : TENANT_RECIPE,
-    },
-  ];
+  const problem = bad(
+    `${name} is much slower than usual`,
+    `Requests wait ${times}, since ${since}${waiting}`,
+    client && clientText(client),
+    suspectsCrowd ? 'A sudden crowd of clients may be the cause' : undefined,
+    routes.length > 0 ? `Affected routes: ${listed(routes, routesLeftOut)}` : undefined,
+  );
+  return [{ ...problem, isSlowness: true, link: suspectsCrowd ? SCRAPERS_RECIPE : TENANT_RECIPE }];
 }
 
-/** @param {NonNullable<NonNullable<Upstream['slow']>['client']>} client */
-function clientText(client) {
+function clientText(client: NonNullable<NonNullable<Upstream['slow']>['client']>): string {
   const limit = client.limit === undefined ? '' : ` (limit ${client.limit})`;
   const share = percent(client.share);
   return `Client ${clientName(client)}${limit} uses ${share} of the upstream's time`;
-}
-
-/** @param {number} requests */
-export function unansweredText(requests) {
-  return plural(requests, 'unanswered request');
 }

@@ -1,11 +1,14 @@
 /** Reports that Redis or some of its shards are unreachable, slow or full. */
-import { amount, count, listed, secondsText } from './format.js';
-import { bad, warn } from './problem.js';
+import { listed, secondsText } from '../../presentation/format.js';
+import { shardsTitle, substitutesText, unreachableNodes } from '../../presentation/redis-text.js';
+import type { SnapshotData } from '../../snapshot/snapshot-schema.ts';
+import type { Problem } from '../verdict-schema.ts';
+import { bad, warn } from './problem.ts';
 
-/** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
-/** @typedef {NonNullable<Snapshot['store']>} Store */
-/** @typedef {Store['nodes'][number]} Node */
-/** @typedef {import('./problem.js').Problem} Problem */
+type Store = NonNullable<SnapshotData['store']>;
+type Node = Store['nodes'][number];
+type Limits = SnapshotData['limits'];
+type Decisions = SnapshotData['decisions'];
 
 /** The first line names this many different causes. The table has all of them. */
 const MAX_CAUSES = 3;
@@ -23,45 +26,19 @@ const WITH_OTHER_SHARDS = {
   local: 'a substitute counter on another shard decides, or else each instance allows its share',
 };
 
-/** @param {Store} store */
-export function unreachableNodes({ nodes }) {
-  return nodes.filter(({ state }) => state === 'unreachable');
-}
-
 /**
  * Whether Redis is unreachable, so that its reports about the fleet are outdated. The circuit
  * breaker alone would show this too late, because it opens only after several checks have failed.
- * @param {Store} store
  */
-export function isRedisDown(store) {
+export function isRedisDown(store: Store): boolean {
   const { circuit, nodes } = store;
   const hasNoWorkingNode = nodes.length > 0 && unreachableNodes(store).length === nodes.length;
   return circuit !== 'closed' || hasNoWorkingNode;
 }
 
-/**
- * Names Redis as a whole if it has only one node, or if no single node stands out.
- * @param {Store} store
- * @param {readonly Node[]} affected
- * @param {string} adjective
- * @returns {string} 1 of 3 Redis shards is unreachable
- */
-export function shardsTitle({ nodes }, affected, adjective) {
-  if (nodes.length <= 1 || affected.length === 0) return `Redis is ${adjective}`;
-
-  const all = count(nodes.length);
-  if (affected.length === nodes.length) return `All ${all} Redis shards are ${adjective}`;
-  const verb = affected.length === 1 ? 'is' : 'are';
-  return `${count(affected.length)} of ${all} Redis shards ${verb} ${adjective}`;
-}
-
-/**
- * Returns a line for each cause, with the addresses of its nodes.
- * @param {readonly Node[]} unreachable
- */
-function causeLines(unreachable) {
-  /** @type {Map<string | undefined, string[]>} */
-  const byCause = new Map();
+/** Returns a line for each cause, with the addresses of its nodes. */
+function causeLines(unreachable: readonly Node[]): string[] {
+  const byCause = new Map<string | undefined, string[]>();
   for (const { node, cause } of unreachable) {
     byCause.set(cause, [...(byCause.get(cause) ?? []), node]);
   }
@@ -69,13 +46,7 @@ function causeLines(unreachable) {
   return [...byCause].slice(0, MAX_CAUSES).map(([cause, nodes]) => `${listed(nodes)}: ${cause}`);
 }
 
-/**
- * @param {Store} store
- * @param {Snapshot['limits']} limits
- * @param {Snapshot['decisions']} decisions
- * @returns {Problem[]}
- */
-export function storeProblems(store, limits, decisions) {
+export function storeProblems(store: Store, limits: Limits, decisions: Decisions): Problem[] {
   const isAnyDown = store.circuit !== 'closed' || unreachableNodes(store).length > 0;
   if (isAnyDown) return [outageProblem(store, limits, decisions)];
   if (store.errorsPerSecond === 0) return [];
@@ -88,12 +59,7 @@ export function storeProblems(store, limits, decisions) {
   return [warn(title, effect, substitutesLine(store, decisions))];
 }
 
-/**
- * @param {Store} store
- * @param {Snapshot['limits']} limits
- * @param {Snapshot['decisions']} decisions
- */
-function outageProblem(store, limits, decisions) {
+function outageProblem(store: Store, limits: Limits, decisions: Decisions): Problem {
   const { instances, nodes } = store;
   const enforced = limits.filter(({ sharing, mode }) => sharing === 'redis' && mode === 'enforce');
   const unreachable = unreachableNodes(store);
@@ -126,38 +92,17 @@ function outageProblem(store, limits, decisions) {
   return bad(title, ...causes, missingCustomersLine(store), ...effects, lastKnown, nextStep);
 }
 
-/** @param {Node} node */
-function isWorking({ state }) {
+function isWorking({ state }: Node): boolean {
   return state === 'up' || state === 'recovering';
 }
 
-/**
- * Compares the recent decisions of substitutes and shares. Only a Redis Cluster has substitutes.
- * @param {Store} store
- * @param {Snapshot['decisions']} decisions
- * @returns {string | undefined} 12/s by substitutes, 0.5/s by this instance’s share
- */
-export function substitutesText({ kind }, { substitutePerSecond, sharePerSecond }) {
-  if (kind !== 'cluster' || substitutePerSecond + sharePerSecond === 0) return undefined;
-
-  const bySubstitutes = `${amount(substitutePerSecond)}/s by substitutes`;
-  return `${bySubstitutes}, ${amount(sharePerSecond)}/s by this instance’s share`;
-}
-
-/**
- * @param {Store} store
- * @param {Snapshot['decisions']} decisions
- */
-function substitutesLine(store, decisions) {
+function substitutesLine(store: Store, decisions: Decisions): string | undefined {
   const text = substitutesText(store, decisions);
   return text && `Decisions in the last minute: ${text}`;
 }
 
-/**
- * Describes which keys are affected if only some shards are unreachable.
- * @param {Store} store
- */
-function scopeLine(store) {
+/** Describes which keys are affected if only some shards are unreachable. */
+function scopeLine(store: Store): string {
   const shards = unreachableNodes(store).length === 1 ? 'this shard' : 'these shards';
   if (store.nodes.some(({ state }) => state === 'waiting')) {
     return `The other shards wait for ${shards}, and refuse all keys (CLUSTERDOWN)`;
@@ -166,8 +111,7 @@ function scopeLine(store) {
   return `Limits are affected only for keys on ${shards}`;
 }
 
-/** @param {Store} store */
-function missingCustomersLine({ lacksCustomers }) {
+function missingCustomersLine({ lacksCustomers }: Store): string | undefined {
   if (!lacksCustomers) return undefined;
   return (
     'This instance has not loaded the customers yet, so all registered customers get the ' +
@@ -175,11 +119,8 @@ function missingCustomersLine({ lacksCustomers }) {
   );
 }
 
-/**
- * Describes what else fails if the shard that stores customers and blocks is unreachable.
- * @param {Store} store
- */
-function recordsLine(store) {
+/** Describes what else fails if the shard that stores customers and blocks is unreachable. */
+function recordsLine(store: Store): string | undefined {
   const shard = unreachableNodes(store).find(({ node }) => node === store.recordsNode);
   if (shard === undefined) return undefined;
 
@@ -189,12 +130,8 @@ function recordsLine(store) {
   return `${shard.node} stores customers, blocks and usage: ${effect}`;
 }
 
-/**
- * Warns about slow shards, too, because the median of all calls hides one slow shard of three.
- * @param {Store} store
- * @returns {Problem[]}
- */
-export function slowStoreProblems(store) {
+/** Warns about slow shards, too, because the median of all calls hides one slow shard of three. */
+export function slowStoreProblems(store: Store): Problem[] {
   const slowNodes = store.nodes.filter(({ slow, cause }) => slow && cause === undefined);
   const isSlowAsWhole = store.slow && unreachableNodes(store).length === 0;
   if (slowNodes.length === 0 && !isSlowAsWhole) return [];
@@ -208,11 +145,7 @@ export function slowStoreProblems(store) {
   return [warn(shardsTitle(store, slowNodes, 'slow'), addresses, time, nextStep)];
 }
 
-/**
- * @param {Store} store
- * @returns {Problem[]}
- */
-export function evictionProblems({ evictionsPerSecond }) {
+export function evictionProblems({ evictionsPerSecond }: Store): Problem[] {
   if (evictionsPerSecond === 0) return [];
 
   const fix = 'Raise maxmemory, or give Sluice a Redis of its own with noeviction';

@@ -2,45 +2,43 @@
  * Judges an instance from one snapshot, for the top of the dashboard and for `sluice status`. Other
  * instances judge themselves by the same rules, and the snapshot may contain their results.
  *
- * This module and its imports run in both browsers and Node.js, so they must not use the DOM.
- * `tsconfig.json` checks them without its types.
+ * The rules read nothing but the snapshot, so a verdict reveals nothing else to its reader. They
+ * write a time as "since" and a timestamp, which `withLocalTimes` shows in the reader's time zone.
  */
-import { unresponsiveOf } from './coverage.js';
-import { crowdProblems } from './crowd-problems.js';
-import { overloadedInstances, overloadProblems } from './event-loops.js';
-import { fingerprintProblems, problemsOfOthers } from './fleet-problems.js';
-import { listed, percent, plural } from './format.js';
-import { bad, warn } from './problem.js';
+import type { ErrorLog } from '../../../../base/logger.ts';
+import { listed, percent, plural } from '../../presentation/format.js';
+import { deniedShareOf, isShadow } from '../../presentation/shadow-share.js';
+import type { SnapshotData } from '../../snapshot/snapshot-schema.ts';
+import type { Problem, Verdict } from '../verdict-schema.ts';
+import { crowdProblems } from './crowd-problems.ts';
+import { fingerprintProblems, problemsOfOthers } from './fleet-problems.ts';
+import { overloadedInstances, overloadProblems } from './overload-problems.ts';
+import { bad, warn } from './problem.ts';
 import {
   evictionProblems,
   isRedisDown,
   slowStoreProblems,
   storeProblems,
-} from './redis-problems.js';
-import { shadowLine } from './shadow-share.js';
-import { slownessProblems, upstreamProblems } from './upstream-problems.js';
-
-/** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
-/** @typedef {import('./problem.js').Problem} Problem */
-/**
- * @typedef {object} Verdict
- * @property {readonly Problem[]} problems the most urgent problem is first
- * @property {Problem} worst the first problem of the worst level, or else `calm`
- * @property {Problem['level']} level the worst level of the problems, or the level of `calm`
- * @property {Pick<Problem, 'level' | 'title'>} calm the first line if there are no problems
- * @property {readonly string[]} healthy the names of the parts without problems
- * @property {readonly string[]} notes the lines about shadow mode and about the healthy parts
- */
+} from './redis-problems.ts';
+import { hasHighErrorRate, slownessProblems, upstreamProblems } from './upstream-problems.ts';
 
 /** From this share of throttled requests on, the first line names it. Less is everyday work. */
 const NOTABLE_THROTTLED_SHARE = 0.1;
 
-/**
- * Returns what is wrong and what works. Throttling and shadow mode are not problems.
- * @param {Snapshot} snapshot
- * @returns {Verdict}
- */
-export function verdictOf(snapshot) {
+/** Returns the verdict. A bug in a rule becomes a problem, and the snapshot remains available. */
+export function judge(snapshot: SnapshotData, errors: ErrorLog): Verdict {
+  try {
+    return verdictOf(snapshot);
+  } catch (error) {
+    errors.report('status', error);
+    const title = 'The status of this instance is unknown';
+    const problems = [bad(title, 'This is a bug in Sluice. See the log, and report it')];
+    return { level: 'bad', title, problems, healthy: [], notes: [], upstreamsWithErrors: [] };
+  }
+}
+
+/** Returns what is wrong and what works. Throttling and shadow mode are not problems. */
+export function verdictOf(snapshot: SnapshotData): Verdict {
   const ownParts = partsOf(snapshot);
   const ownProblems = ownParts.flatMap((part) => part.problems);
   const ofOthers = problemsOfOthers(snapshot, ownProblems);
@@ -49,9 +47,7 @@ export function verdictOf(snapshot) {
     (a, b) => rankOf(a, isOverloaded) - rankOf(b, isOverloaded),
   );
 
-  const calm = calmHeadline(snapshot);
-  const worst = problems.find(({ level }) => level === 'bad') ??
-    problems[0] ?? { ...calm, more: [] };
+  const first = problems[0] ?? calmHeadline(snapshot);
 
   const areOthersHealthy = ofOthers.length === 0;
   const healthy = ownParts
@@ -60,16 +56,22 @@ export function verdictOf(snapshot) {
   const heading = areOthersHealthy ? 'Healthy' : 'Healthy on this instance';
   const healthyLine = healthy.length > 0 ? `${heading}: ${healthy.join(', ')}` : undefined;
   const notes = [shadowLine(snapshot), healthyLine].filter((line) => line !== undefined);
-  return { problems, worst, level: worst.level, calm, healthy, notes };
+  return {
+    level: problems.some(({ level }) => level === 'bad') ? 'bad' : first.level,
+    title: first.title,
+    problems,
+    healthy,
+    notes,
+    ...(snapshot.store && { isRedisDown: isRedisDown(snapshot.store) }),
+    upstreamsWithErrors: snapshot.upstreams.filter(hasHighErrorRate).map(({ name }) => name),
+  };
 }
 
 /**
  * Ranks failures before warnings. During an overload, slowness ranks as a warning, so that it
  * follows its likely cause in the order of `partsOf`.
- * @param {Problem} problem
- * @param {boolean} isOverloaded
  */
-function rankOf({ level, isSlowness }, isOverloaded) {
+function rankOf({ level, isSlowness }: Problem, isOverloaded: boolean): number {
   if (isSlowness && isOverloaded) return 1;
   return level === 'bad' ? 0 : 1;
 }
@@ -77,10 +79,8 @@ function rankOf({ level, isSlowness }, isOverloaded) {
 /**
  * Returns the first line for a time without problems. Throttling is what limits are for, so it
  * raises no alarm, but "No problems" or a green check mark would hide an attack.
- * @param {Snapshot} snapshot
- * @returns {Pick<Problem, 'level' | 'title'>}
  */
-function calmHeadline(snapshot) {
+function calmHeadline(snapshot: SnapshotData): Pick<Problem, 'level' | 'title'> {
   const { successful, throttled, failed } = snapshot.traffic.perSecond;
   const share = throttled === 0 ? 0 : throttled / (successful + throttled + failed);
   if (share < NOTABLE_THROTTLED_SHARE) return { level: 'good', title: 'No problems' };
@@ -88,20 +88,35 @@ function calmHeadline(snapshot) {
 }
 
 /**
- * @typedef {object} Part something that this instance depends on
- * @property {string} [name] its name in the list of healthy parts; without a name it is not listed
- * @property {readonly Problem[]} problems
- * @property {boolean} [isFleet] whether it stands for all instances
+ * Names the limit in shadow mode that would throttle the highest share of its requests. Shares are
+ * not added up, because several limits may check the same requests.
+ * @returns undefined if no such limit would throttle a request
  */
+function shadowLine({ limits }: SnapshotData): string | undefined {
+  const denying = limits.filter((limit) => isShadow(limit) && deniedShareOf(limit) > 0);
+  const [first] = denying.toSorted((a, b) => deniedShareOf(b) - deniedShareOf(a));
+  if (first === undefined) return undefined;
+
+  const share = percent(deniedShareOf(first));
+  const others = denying.length > 1 ? ` (the highest share of ${denying.length} limits)` : '';
+  return `In shadow mode, ${first.name} would throttle ${share} of its requests${others}`;
+}
+
+/** Something that this instance depends on. */
+interface Part {
+  /** Its name in the list of healthy parts. Without a name, it is not listed. */
+  readonly name?: string;
+  readonly problems: readonly Problem[];
+  /** Whether it stands for all instances. */
+  readonly isFleet?: boolean;
+}
 
 /**
  * Returns the parts that this instance depends on, each with its problems. Among problems of the
  * same rank, a cause comes before its effects: a crowd can overload an instance, and an overload
  * makes upstreams and Redis seem slow.
- * @param {Snapshot} snapshot
- * @returns {readonly Part[]}
  */
-function partsOf(snapshot) {
+function partsOf(snapshot: SnapshotData): readonly Part[] {
   return [
     readinessPart(snapshot),
     { problems: crowdProblems(snapshot) },
@@ -116,28 +131,16 @@ function partsOf(snapshot) {
   ];
 }
 
-/**
- * @param {Snapshot} snapshot
- * @returns {Part}
- */
-function readinessPart({ ready, notReadyReasons }) {
+function readinessPart({ ready, notReadyReasons }: SnapshotData): Part {
   return { problems: ready ? [] : [bad('This instance is not ready', notReadyReasons.join('; '))] };
 }
 
-/**
- * Warns about untrusted proxies only while the instance is ready.
- * @param {Snapshot} snapshot
- * @returns {Part}
- */
-function proxiesPart({ ready, untrustedProxies }) {
+/** Warns about untrusted proxies only while the instance is ready. */
+function proxiesPart({ ready, untrustedProxies }: SnapshotData): Part {
   return { problems: ready ? untrustedProxies.map(proxyProblem) : [] };
 }
 
-/**
- * @param {Snapshot} snapshot
- * @returns {Part}
- */
-function upstreamsPart(snapshot) {
+function upstreamsPart(snapshot: SnapshotData): Part {
   const { upstreams, upstreamsLeftOut, at } = snapshot;
   return {
     ...(upstreams.length > 0 && { name: plural(upstreams.length + upstreamsLeftOut, 'upstream') }),
@@ -148,11 +151,7 @@ function upstreamsPart(snapshot) {
   };
 }
 
-/**
- * @param {Snapshot} snapshot
- * @returns {Part}
- */
-function redisPart({ store, limits, decisions }) {
+function redisPart({ store, limits, decisions }: SnapshotData): Part {
   if (!store) return { problems: [] };
   return {
     name: 'Redis',
@@ -166,10 +165,8 @@ function redisPart({ store, limits, decisions }) {
 
 /**
  * Counts this instance and its peers, or the instances that share Redis if there are more of them.
- * @param {Snapshot} snapshot
- * @returns {Part}
  */
-function instancesPart(snapshot) {
+function instancesPart(snapshot: SnapshotData): Part {
   const { peers, peersLeftOut, store } = snapshot;
   const otherMembers = peers.peers.filter(({ state }) => state !== 'gone').length + peersLeftOut;
   const members = otherMembers + 1;
@@ -186,16 +183,12 @@ function instancesPart(snapshot) {
   return { name: `${instances} instances`, problems };
 }
 
-/**
- * Warns about instances that do not report, unless an outage of Redis already explains that.
- * @param {Snapshot} snapshot
- * @returns {Problem[]}
- */
-function reportProblems(snapshot) {
+/** Warns about instances that do not report, unless an outage of Redis already explains that. */
+function reportProblems(snapshot: SnapshotData): Problem[] {
   const { store, statuses } = snapshot;
   if (store !== undefined && isRedisDown(store)) return [];
 
-  const unresponsive = unresponsiveOf(snapshot);
+  const unresponsive = snapshot.fleet?.unresponsive ?? 0;
   if (unresponsive === 0) {
     if (statuses === undefined || statuses.withoutStatus === 0) return [];
     const unjudged = plural(statuses.withoutStatus, 'instance');
@@ -210,10 +203,8 @@ function reportProblems(snapshot) {
 /**
  * A failed reload is only a warning, because it affects no request. The file may even be valid, if
  * it has a change that requires a restart.
- * @param {Snapshot} snapshot
- * @returns {Part}
  */
-function configurationPart({ reload }) {
+function configurationPart({ reload }: SnapshotData): Part {
   if (reload?.result !== 'failure') return { problems: [] };
 
   const title = 'The new configuration was not applied';
@@ -222,10 +213,8 @@ function configurationPart({ reload }) {
 
 /**
  * A plan that was renamed or removed in the configuration stays in the records of its customers.
- * @param {Snapshot} snapshot
- * @returns {Part}
  */
-function plansPart({ unknownPlans }) {
+function plansPart({ unknownPlans }: SnapshotData): Part {
   if (unknownPlans === undefined) return { problems: [] };
 
   const { customers, plans, plansLeftOut } = unknownPlans;
@@ -235,11 +224,7 @@ function plansPart({ unknownPlans }) {
   return { problems: [warn(title, effect, nextStep)] };
 }
 
-/**
- * @param {Snapshot} snapshot
- * @returns {Part}
- */
-function dataPart({ unsavedFiles }) {
+function dataPart({ unsavedFiles }: SnapshotData): Part {
   if (unsavedFiles.length === 0) return { problems: [] };
 
   const causes = unsavedFiles.map(({ file, reason }) => `${file}: ${reason}`);
@@ -248,20 +233,14 @@ function dataPart({ unsavedFiles }) {
   return { problems: [bad('Data cannot be saved', effect, ...causes, nextStep)] };
 }
 
-/** @param {string} address */
-function proxyProblem(address) {
+function proxyProblem(address: string): Problem {
   const hint =
     'If it is your load balancer, add it to trustedProxies. ' +
     'Otherwise, a client is forging X-Forwarded-For';
   return warn(`All clients of ${address} share their limits`, hint);
 }
 
-/**
- * @param {Snapshot['peers']} peers
- * @param {number} all
- * @returns {Problem[]}
- */
-function peerProblems({ peers, visibleShare }, all) {
+function peerProblems({ peers, visibleShare }: SnapshotData['peers'], all: number): Problem[] {
   const dead = peers.filter(({ state }) => state === 'dead').length;
   const suspect = peers.filter(({ state }) => state === 'suspect').length;
   if (dead > 0 || visibleShare < 1) {
