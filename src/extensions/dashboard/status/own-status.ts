@@ -1,4 +1,5 @@
 /** Judges the snapshot of this instance by the rules of the dashboard, for other instances. */
+import type { Readiness } from '../../../admin/admin-deps.ts';
 import type { DashboardDeps } from '../dashboard-deps.ts';
 import { snapshot } from '../snapshot/snapshot.ts';
 import type { InstanceStatus } from './instance-status.ts';
@@ -6,10 +7,10 @@ import { MAX_DETAILS, MAX_LINE_LENGTH } from './instance-status.ts';
 import { judge } from './rules/verdict.ts';
 
 /**
- * The titles for the reasons why an instance is not ready during a rollout. If these reasons
+ * The titles for the states in which an instance is not ready during a rollout. If these states
  * counted as problems, each rollout would raise an alarm on all instances.
  */
-const TRANSITIONS = new Map([
+const TRANSITIONS = new Map<Readiness['transition'], string>([
   ['starting', 'Starting'],
   ['draining', 'Shutting down'],
 ]);
@@ -23,8 +24,7 @@ export function ownStatus(deps: DashboardDeps): InstanceStatus {
     fingerprint: deps.fingerprint(),
   };
 
-  const [reason = ''] = deps.readiness().reasons;
-  const title = TRANSITIONS.get(reason);
+  const title = TRANSITIONS.get(deps.readiness().transition);
   if (title !== undefined) {
     return { ...identity, inTransition: true, level: 'info', title, details: [], otherProblems: 0 };
   }
