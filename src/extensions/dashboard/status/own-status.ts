@@ -1,7 +1,8 @@
 /** Judges the snapshot of this instance by the rules of the dashboard, for other instances. */
 import type { Readiness } from '../../../admin/admin-deps.ts';
 import type { DashboardDeps } from '../dashboard-deps.ts';
-import { snapshot } from '../snapshot/snapshot.ts';
+import type { InstanceState } from '../snapshot/snapshot.ts';
+import { snapshot, withoutFleet } from '../snapshot/snapshot.ts';
 import type { InstanceStatus } from './instance-status.ts';
 import { MAX_DETAILS, MAX_LINE_LENGTH } from './instance-status.ts';
 import { judge } from './rules/verdict.ts';
@@ -15,8 +16,11 @@ const TRANSITIONS = new Map<Readiness['transition'], string>([
   ['draining', 'Shutting down'],
 ]);
 
-/** Returns the status of this instance. It asks no other instance, and no store. */
-export function ownStatus(deps: DashboardDeps): InstanceStatus {
+/**
+ * Returns the status of this instance. It asks no other instance, and no store.
+ * @param state the current state, if the caller already has it
+ */
+export function ownStatus(deps: DashboardDeps, state?: InstanceState): InstanceStatus {
   const identity = {
     id: deps.instance,
     adminPort: deps.adminPort(),
@@ -29,7 +33,8 @@ export function ownStatus(deps: DashboardDeps): InstanceStatus {
     return { ...identity, inTransition: true, level: 'info', title, details: [], otherProblems: 0 };
   }
 
-  const verdict = judge({ ...snapshot(deps, undefined, undefined), scopes: [] }, deps.errors);
+  const own = withoutFleet(deps, state ?? snapshot(deps, undefined, undefined));
+  const verdict = judge({ ...own, scopes: [] }, deps.errors);
   const { level, problems } = verdict;
   const worst = problems.find((problem) => problem.level === level) ?? { ...verdict, details: [] };
   return {
