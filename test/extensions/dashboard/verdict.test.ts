@@ -1,8 +1,11 @@
 /** The verdict on a snapshot, which the dashboard, `sluice status` and other instances show. */
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
+import { ErrorLog, silentLogger } from '../../../src/base/logger.ts';
+import { VirtualClock } from '../../../src/base/virtual-clock.ts';
+import { statusReport } from '../../../src/cli/status-report.ts';
 import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
-import { verdictOf } from '../../../src/extensions/dashboard/status/rules/verdict.ts';
+import { judge, verdictOf } from '../../../src/extensions/dashboard/status/rules/verdict.ts';
 import { startAdminOnly } from '../../support/instances/admin-server.ts';
 
 type Upstream = Snapshot['upstreams'][number];
@@ -252,6 +255,40 @@ describe('the verdict', () => {
       assert.equal(verdict.level, level);
     });
   }
+
+  it('reports a bug in a rule as a failure, and logs it', () => {
+    let bugs = 0;
+    const errors = new ErrorLog(new VirtualClock(), silentLogger, () => bugs++);
+    const broken = { ...idle, upstreams: undefined as never };
+    const { level, problems } = judge(broken, errors);
+    assert.deepEqual([level, bugs], ['bad', 1]);
+    assert.equal(problems[0]?.title, 'The status of this instance is unknown');
+  });
+
+  it('leaves the time zone to the reader, also for the problems of other instances', (t) => {
+    const zone = process.env['TZ'];
+    t.after(() => {
+      if (zone === undefined) delete process.env['TZ'];
+      else process.env['TZ'] = zone;
+    });
+    const data = { ...idle, ...shop({ slow: SLOW }), ...others([{ details: [`Since ${AT}`] }]) };
+    const verdict = verdictOf(data);
+    assert.ok(verdict.problems[0]?.details[0]?.endsWith(`since ${AT}`));
+
+    process.env['TZ'] = 'Asia/Tokyo';
+    const { problems, fleet } = statusReport({ ...data, verdict }, 'http://admin', true);
+    assert.match(problems[0]?.details[0] ?? '', /, since 21:00$/);
+    assert.deepEqual(fleet?.instances[0]?.details, ['Since 21:00']);
+  });
+
+  it('offers to block a crowd only to a token that may block', () => {
+    const networks = [{ name: '10.0.0.0/24', client: 'ip=10.0.0.0/24', requests: 9 }];
+    const surge = { since: AT, usualAddresses: 1 };
+    const crowd = { ...idle.crowd, surge, networks, requests: 10 };
+    const suspectsFor = (...scopes: Snapshot['scopes']) =>
+      verdictOf({ ...idle, crowd, scopes }).problems[0]?.suspects?.length;
+    assert.deepEqual([suspectsFor('read'), suspectsFor('read', 'block')], [0, 1]);
+  });
 
   it('calls no more instances healthy than have answered', () => {
     const healthyOf = (changes: Changes) =>
