@@ -43,6 +43,10 @@ groups:
         expr: histogram_quantile(0.99, sum by (cluster, namespace, job, sharing, le) (rate(sluice_peer_staleness_seconds_bucket[1m]))) >= 0
       # These exclude throttled requests, which never reach an upstream. They also exclude abandoned
       # requests, because clients could otherwise use up the error budget with long polls.
+      - record: sluice:upstream_errors:ratio_rate1m
+        expr: >-
+          sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[1m]))
+          / (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code!="abandoned"}[1m])) > 0)
       - record: sluice:upstream_errors:ratio_rate5m
         expr: >-
           sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[5m]))
@@ -277,8 +281,11 @@ groups:
         # With little traffic, a single failure exceeds the ratio, so this alert and the next need five.
         # A minute without failures counts as a recovery only if it has at least 200 responses. With
         # fewer, such a minute is common even while the ratio is above the threshold.
+        # The first line only chooses the value: the ratio of the last minute if that minute has
+        # failures, and otherwise the ratio of the last five minutes.
         expr: >-
-          sluice:upstream_errors:ratio_rate1h > 0.0144 and sluice:upstream_errors:ratio_rate5m > 0.0144
+          (sluice:upstream_errors:ratio_rate1m != 0 or sluice:upstream_errors:ratio_rate5m)
+          and sluice:upstream_errors:ratio_rate1h > 0.0144 and sluice:upstream_errors:ratio_rate5m > 0.0144
           and sluice:upstream_errors:increase1h >= 5
           unless (sum by (cluster, namespace, job, upstream) (rate(sluice_upstream_responses_total{code=~"5xx|failed"}[1m])) == 0
           and sum by (cluster, namespace, job, upstream) (increase(sluice_upstream_responses_total{code!="abandoned"}[1m])) >= 200)

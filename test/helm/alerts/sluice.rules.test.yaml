@@ -408,6 +408,27 @@ tests:
               summary: flaky failed 1% of its requests in the last 6 hours
               description: An error rate of 0.6% uses up a monthly error budget of 0.1% in five days. The error rate excludes throttled requests.
 
+  - name: the alert about upstream errors gives the current ratio
+    interval: 15s
+    input_series:
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="down",code="2xx"}', values: '0+100x240 24000x20' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="down",code="failed"}', values: '0x240 100+100x20' }
+      # The last minute has no failure, but too few responses to count as a recovery.
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="quiet",code="2xx"}', values: '100x233 101x3 102x3 103x3 104x3 105x3 106x6' }
+      - { series: 'sluice_upstream_responses_total{job="sluice",upstream="quiet",code="failed"}', values: '100x240 115x20' }
+    alert_rule_test:
+      - eval_time: 64m
+        alertname: SluiceUpstreamErrorsFast
+        exp_alerts:
+          - exp_labels: { severity: critical, job: sluice, upstream: down }
+            exp_annotations:
+              summary: down fails 100% of its requests
+              description: An error rate of 1.44% uses up a monthly error budget of 0.1% in two days. The error rate excludes throttled requests.
+          - exp_labels: { severity: critical, job: sluice, upstream: quiet }
+            exp_annotations:
+              summary: quiet fails 75% of its requests
+              description: An error rate of 1.44% uses up a monthly error budget of 0.1% in two days. The error rate excludes throttled requests.
+
   - name: upstream errors need five failures, of all instances together
     interval: 1m
     input_series:
