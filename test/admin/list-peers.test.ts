@@ -17,6 +17,7 @@ describe('peers', () => {
         self: { address: '10.1.2.3:7946', incarnation },
         discovery: 'file',
         visibleShare: 0.75,
+        isIsolated: false,
         peers: [
           {
             address: '10.1.2.4:7946',
@@ -43,6 +44,7 @@ describe('peers', () => {
       self: { address: '10.1.2.3:7946', incarnation: '2026-11-23T18:00:00.000Z' },
       discovery: 'file',
       visibleShare: 0.75,
+      isIsolated: false,
       peers: [
         {
           address: '10.1.2.4:7946',

@@ -178,6 +178,15 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} cannot reach {{ $value }} of its peers'
           description: These peers have crashed, or the network is partitioned. Until they are reachable again, limits that use mesh or gossip follow their onFailure setting.
+      - alert: SluiceInstanceIsolated
+        # A peer that refuses connections does not count as dead, so the previous alert misses it.
+        expr: max by (cluster, namespace, job, instance) (sluice_instance_isolated) == 1
+        # Discovery can list an instance for minutes before it runs, such as a pod that is starting.
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot reach any of its peers'
+          description: Discovery lists other instances, but none of them responds. If they are running, this instance may allow the whole limit in addition to what they allow.
       - alert: SluiceLeadersInconsistent
         expr: sum by (cluster, namespace, job, sharing) (sluice_leader_partitions) != 64
         for: 1m

@@ -11,6 +11,8 @@ export interface PeersStatus {
   readonly discovery: string;
   /** The fraction of the known instances that are reachable, including this one. */
   readonly visibleShare: number;
+  /** Whether this instance has no peer, although discovery has listed one for 15 s. */
+  readonly isIsolated: boolean;
   readonly peers: readonly MemberStatus[];
   readonly leaders: readonly LeaderStatus[];
 }

@@ -87,6 +87,17 @@ const CASES: readonly (readonly [string, Changes, string, ...string[]])[] = [
   ['much throttling', traffic({ perSecond: { successful: 9, throttled: 1, failed: 0 } }), 'info'],
   ['an instance that is not ready', { ready: false }, 'bad', 'This instance is not ready'],
   [
+    'an isolated instance',
+    { peers: { visibleShare: 1, isIsolated: true, peers: [], leaders: [] } },
+    'warn',
+    'This instance cannot reach any of its peers',
+  ],
+  [
+    'a fleet of one',
+    { peers: { visibleShare: 1, isIsolated: false, peers: [], leaders: [] } },
+    'good',
+  ],
+  [
     'an untrusted proxy',
     { untrustedProxies: ['10.0.0.1'] },
     'warn',

@@ -153,6 +153,22 @@ tests:
               summary: The instances of b lead 0 partitions instead of 64 (leader)
               description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
 
+  - name: an isolated instance fires an alert, but a fleet that starts slowly does not
+    interval: 1m
+    input_series:
+      - { series: 'sluice_instance_isolated{job="sluice",instance="a"}', values: '1x10' }
+      - { series: 'sluice_instance_isolated{job="sluice",instance="b"}', values: '0x10' }
+      - { series: 'sluice_instance_isolated{job="starting",instance="a"}', values: '1x4 0x5' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: SluiceInstanceIsolated, exp_alerts: [] }
+      - eval_time: 5m
+        alertname: SluiceInstanceIsolated
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice, instance: a }
+            exp_annotations:
+              summary: a cannot reach any of its peers
+              description: Discovery lists other instances, but none of them responds. If they are running, this instance may allow the whole limit in addition to what they allow.
+
   - name: unreachable and rejected peers, a missing leader, stale counters
     interval: 1m
     input_series:

@@ -24,6 +24,7 @@ class FixedMembership implements OwnedMembership {
   readonly visibleShare = 1;
   readonly isReached = true;
   readonly isTaken = false;
+  readonly isIsolated = false;
 
   constructor(self: Peer, addresses: readonly string[]) {
     const others = addresses.filter((address) => address !== self.address);

@@ -37,6 +37,14 @@ export class IsolationWarning {
     this.#options = options;
   }
 
+  /** Whether the reason for the warning exists now. The status and the metrics show this. */
+  get isIsolated(): boolean {
+    const { list, ticks } = this.#options;
+    const [oldest] = this.#failures.values();
+    if (oldest === undefined || list.present.size > 0) return false;
+    return ticks() - oldest.since >= PATIENCE_TICKS;
+  }
+
   /** Records the failure of a request to a seed, which was sent in the tick `sentAt`. */
   failed(address: string, sentAt: number, cause: string): void {
     if (this.#options.aliases.includes(address)) return;
@@ -51,7 +59,7 @@ export class IsolationWarning {
 
   /** Logs the warning if it is due. */
   tick(): void {
-    const { list, logger, ticks } = this.#options;
+    const { list, logger } = this.#options;
     if (list.present.size > 0) {
       this.#failures.clear();
       this.#hasWarned = false;
@@ -59,9 +67,8 @@ export class IsolationWarning {
     }
 
     const [oldest] = this.#failures;
-    if (oldest === undefined || this.#hasWarned) return;
-    const [peer, { since, cause }] = oldest;
-    if (ticks() - since < PATIENCE_TICKS) return;
+    if (oldest === undefined || this.#hasWarned || !this.isIsolated) return;
+    const [peer, { cause }] = oldest;
 
     this.#hasWarned = true;
     const hasOnlyIpv6 = [...this.#failures.keys()].every((address) => address.startsWith('['));

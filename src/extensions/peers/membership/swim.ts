@@ -164,6 +164,10 @@ export class Swim implements Membership {
   get isTaken(): boolean {
     return this.#join.isTaken;
   }
+  /** Whether this instance has no peer, although discovery has listed one for 15 s. */
+  get isIsolated(): boolean {
+    return this.#isolation.isIsolated;
+  }
 
   /** Starts the protocol. The channel must be able to send. */
   start(): void {

@@ -24,6 +24,7 @@ function report(n: number): PeersStatus {
     self: { address: '10.1.2.3:7946', incarnation: AT },
     discovery: 'dns',
     visibleShare: 0.8,
+    isIsolated: false,
     peers: Array.from({ length: n }, (_, i) => ({
       address: i === 0 ? '<b>&"host":7946' : `10.1.3.${i}:7946`,
       incarnation: AT,

@@ -28,10 +28,14 @@ for (const [kind, address, expected] of [
     swim.discovered([a.address, address]);
     await fleet.run(14_500);
     assert.equal(warnings.length, 0);
+    assert.equal(swim.isIsolated, false);
     await fleet.run(1_000);
     assert.match(warnings.join(), expected);
-    await fleet.run(60_000);
+    assert.equal(swim.isIsolated, true);
+    // By then, a silent peer has been forgotten, and no longer counts as unreachable.
+    await fleet.run(700_000);
     assert.equal(warnings.length, 1);
+    assert.equal(swim.isIsolated, true);
   });
 }
 
@@ -44,6 +48,25 @@ it('a fleet of one does not warn about its aliases, or an address that was liste
   swim.discovered(own);
   await fleet.run(60_000);
   assert.deepEqual(warnings, []);
+  assert.equal(swim.isIsolated, false);
+});
+
+it('the isolation ends when a peer starts, or when discovery lists no peer', async () => {
+  const { fleet, a, b, c } = threeMachines();
+  const swim = a.start([a.address, c.address]);
+  await fleet.run(20_000);
+  assert.equal(swim.isIsolated, true);
+  swim.discovered([a.address]);
+  assert.equal(swim.isIsolated, false);
+
+  swim.discovered([a.address, b.address, c.address]);
+  await fleet.run(20_000);
+  assert.equal(swim.isIsolated, true);
+  b.start([a.address]);
+  await fleet.run(1_000);
+  assert.equal(swim.isIsolated, false);
+  await fleet.run(60_000);
+  assert.equal(swim.isIsolated, false);
 });
 
 it('one peer is enough, and the warning returns when that peer is lost', async () => {

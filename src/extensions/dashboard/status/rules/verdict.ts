@@ -240,7 +240,8 @@ function proxyProblem(address: string): Problem {
   return warn(`All clients of ${address} share their limits`, hint);
 }
 
-function peerProblems({ peers, visibleShare }: SnapshotData['peers'], all: number): Problem[] {
+function peerProblems(report: SnapshotData['peers'], all: number): Problem[] {
+  const { peers, visibleShare, isIsolated } = report;
   const dead = peers.filter(({ state }) => state === 'dead').length;
   const suspect = peers.filter(({ state }) => state === 'suspect').length;
   if (dead > 0 || visibleShare < 1) {
@@ -254,5 +255,15 @@ function peerProblems({ peers, visibleShare }: SnapshotData['peers'], all: numbe
       ),
     ];
   }
+  if (isIsolated) return [isolationProblem()];
   return suspect > 0 ? [warn(`${suspect} of ${all} instances do not respond`)] : [];
+}
+
+/** Isolation is only a warning, because it does no harm if the other instances have stopped. */
+function isolationProblem(): Problem {
+  return warn(
+    'This instance cannot reach any of its peers',
+    'If they are running, it may allow the whole limit in addition to what they allow',
+    'Check the instances that peers.discovery lists, and the firewall. The log names the cause',
+  );
 }
