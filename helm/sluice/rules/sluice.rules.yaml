@@ -273,6 +273,16 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has rejected a configuration'
           description: The previous configuration stays active. The log and POST /v1/reload show the errors.
+      - alert: SluiceConfigurationsDiffer
+        expr: >-
+          count by (cluster, namespace, job)
+          (count_values by (cluster, namespace, job) ("fingerprint", sluice_config_fingerprint)) > 1
+        # Longer than a rollout, during which old and new instances run side by side.
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The instances of {{ $labels.job }} run {{ $value }} different sets of limits and routes'
+          description: An instance has missed a change, or a rollout is stuck. sluice status --fleet shows which instances differ.
       - alert: SluiceCertificateExpiring
         # Most tools renew a certificate after two thirds of its lifetime. The alert waits for five
         # sixths, and for the last 14 days. The value is the earliest expiry among the instances.

@@ -284,6 +284,27 @@ tests:
               summary: No instance of shop is running
               description: Prometheus scraped this job within the last 6 hours, but no longer receives metrics from any of its instances.
 
+  - name: different fingerprints fire an alert, but not during a rollout or across fleets
+    interval: 1m
+    input_series:
+      - { series: 'sluice_config_fingerprint{job="stale",instance="a"}', values: '4294967295x45' }
+      - { series: 'sluice_config_fingerprint{job="stale",instance="b"}', values: '4294967295x45' }
+      - { series: 'sluice_config_fingerprint{job="stale",instance="c"}', values: '4294967294x39 4294967295x5' }
+      - { series: 'sluice_config_fingerprint{job="rollout",instance="old"}', values: '1x25 stale' }
+      - { series: 'sluice_config_fingerprint{job="rollout",instance="new"}', values: '2x45' }
+      - { series: 'sluice_config_fingerprint{job="sluice",namespace="production",instance="a"}', values: '1x45' }
+      - { series: 'sluice_config_fingerprint{job="sluice",namespace="staging",instance="a"}', values: '2x45' }
+    alert_rule_test:
+      - { eval_time: 29m, alertname: SluiceConfigurationsDiffer, exp_alerts: [] }
+      - eval_time: 30m
+        alertname: SluiceConfigurationsDiffer
+        exp_alerts:
+          - exp_labels: { severity: warning, job: stale }
+            exp_annotations:
+              summary: The instances of stale run 2 different sets of limits and routes
+              description: An instance has missed a change, or a rollout is stuck. sluice status --fleet shows which instances differ.
+      - { eval_time: 40m, alertname: SluiceConfigurationsDiffer, exp_alerts: [] }
+
   - name: a rejected configuration, and an overloaded instance
     interval: 1m
     input_series:

@@ -13,6 +13,7 @@ import { pagesOf } from '../../../base/pages.ts';
 import type { ConditionMap } from '../../../config/conditions.ts';
 import type { Config, KeySource, LimitConfig, RouteConfig } from '../../../config/config.ts';
 
+/** The fingerprint is also the value of a gauge, which is exact for at most 13 digits. */
 const FINGERPRINT_DIGITS = 8;
 /** Hashing this number of limits or routes takes a few milliseconds. */
 const ENTRIES_PER_STEP = 200;
