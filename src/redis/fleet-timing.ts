@@ -2,31 +2,31 @@
 import type { Random } from '../base/random.ts';
 
 const SHORTEST_INTERVAL_MS = 1_000;
-/** Fleets of up to this many instances have the shortest interval. */
+/** Fleets of up to this many processes have the shortest interval. */
 const SMALL_FLEET = 500;
 /** With this step, a fleet of any size sends fewer than 1,000 heartbeats per second. */
-const MS_PER_FURTHER_INSTANCE = 1;
+const MS_PER_FURTHER_PROCESS = 1;
 /** In larger fleets, each wait is shortened at random by up to this part. */
 const JITTER = 0.2;
-/** An instance counts as live until it has missed this many heartbeats. */
+/** A process counts as live until it has missed this many heartbeats. */
 const INTERVALS_PER_TTL = 5;
 
 /**
- * Returns the time between two heartbeats of an instance, in milliseconds: 1 s for up to 500
- * instances, 1.5 s for 1,000, and 10.5 s for 10,000.
+ * Returns the time between two heartbeats of a process, in milliseconds: 1 s for up to 500
+ * processes, 1.5 s for 1,000, and 10.5 s for 10,000.
  */
-export function heartbeatIntervalMs(instances: number): number {
-  return SHORTEST_INTERVAL_MS + Math.max(0, instances - SMALL_FLEET) * MS_PER_FURTHER_INSTANCE;
+export function heartbeatIntervalMs(processes: number): number {
+  return SHORTEST_INTERVAL_MS + Math.max(0, processes - SMALL_FLEET) * MS_PER_FURTHER_PROCESS;
 }
 
 /** Returns the milliseconds until the next heartbeat. Jitter spreads those of a large fleet. */
-export function heartbeatWaitMs(instances: number, random: Pick<Random, 'next'>): number {
-  const intervalMs = heartbeatIntervalMs(instances);
+export function heartbeatWaitMs(processes: number, random: Pick<Random, 'next'>): number {
+  const intervalMs = heartbeatIntervalMs(processes);
   if (intervalMs === SHORTEST_INTERVAL_MS) return intervalMs;
   return Math.max(SHORTEST_INTERVAL_MS, Math.round(intervalMs * (1 - JITTER * random.next())));
 }
 
-/** Returns for how many milliseconds after its last heartbeat an instance counts as live. */
-export function registrationTtlMs(instances: number): number {
-  return INTERVALS_PER_TTL * heartbeatIntervalMs(instances);
+/** Returns for how many milliseconds after its last heartbeat a process counts as live. */
+export function registrationTtlMs(processes: number): number {
+  return INTERVALS_PER_TTL * heartbeatIntervalMs(processes);
 }

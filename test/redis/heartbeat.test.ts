@@ -70,7 +70,7 @@ describe('live instances', () => {
     const { heartbeat, beat } = await start(1, [5, 0, 1]);
     await beat([5, 0, 0]);
     await beat([1, 0, 1]);
-    assert.equal(heartbeat.live, 5);
+    assert.deepEqual([heartbeat.live, heartbeat.instances], [5, 5]);
     await beat([6, 0, 0]);
     assert.equal(heartbeat.live, 6, 'an increase applies immediately');
     await beat([4, 0, 0]);

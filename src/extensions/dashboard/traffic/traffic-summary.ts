@@ -48,7 +48,7 @@ export interface SharingTraffic {
 
 /** The traffic of one instance. Everything except `history` covers the last minute. */
 export interface TrafficSummary {
-  /** The address by which peers know the instance, if it has peers. Workers have none. */
+  /** The address by which peers know the instance, if it has peers. */
   readonly peerAddress?: string | undefined;
   /** Requests per second in each step, the oldest first. */
   readonly history: ByResult<readonly number[]>;
