@@ -36,6 +36,7 @@ export function ownStatus(deps: DashboardDeps, state?: InstanceState): InstanceS
   const own = withoutFleet(deps, state ?? snapshot(deps, undefined, undefined));
   const verdict = judge({ ...own, scopes: [] }, deps.errors);
   const { level, problems } = verdict;
+  // Without problems, the row has the title of the verdict, such as "No problems".
   const worst = problems.find((problem) => problem.level === level) ?? { ...verdict, details: [] };
   return {
     ...identity,
