@@ -45,6 +45,7 @@ export class Shard {
   constructor(name: string, clock: VirtualClock) {
     this.name = name;
     this.data = new RedisData(() => clock.now());
+    this.data.info = 'run_id:primary';
     this.#clock = clock;
   }
 
@@ -64,11 +65,15 @@ export class Shard {
     this.#hang = undefined;
   }
 
-  /** A replica with the same data takes over. The calls that have waited are lost. */
+  /**
+   * A replica with the same data takes over. The calls that have waited are lost. The instances see
+   * another run of Redis, so they restore the counters that they have used most recently.
+   */
   takeOver(): void {
     this.#hang?.reject(CLOSED);
     this.resume();
     this.name = `replica of ${this.name}`;
+    this.data.info = `${this.data.info}Replica`;
   }
 
   readonly run: ScriptRunner['run'] = async (script, keys, args) => {
