@@ -97,6 +97,57 @@ describe('a restore after an outage', () => {
     assert.equal(await cluster.used(client), 1);
   });
 
+  it('does not revive units that expire while checks time out', async () => {
+    const cluster = await VirtualCluster.start();
+    const client = cluster.client(sliding(100, 60_000));
+    const start = cluster.clock.now();
+    await cluster.send(50, [2], client);
+    await cluster.pass(start + 59_900 - cluster.clock.now(), 100);
+    await cluster.send(2, [0, 1], client);
+
+    // Two instances have just learned of the 50 units, which expire before their next checks.
+    cluster.home.hang();
+    await cluster.pass(200);
+    assert.equal(await cluster.send(2, [0, 1], client), 2);
+    await cluster.noticeFailure();
+    assert.equal(await cluster.send(2, [0, 1], client), 2);
+
+    cluster.home.takeOver();
+    await cluster.pass(SETTLED_MS);
+    assert.equal(cluster.reported.restored, 2);
+    // The two checks that have timed out may be missing.
+    const used = await cluster.used(client);
+    assert.ok(used >= 4 && used <= 6, `${used} units for 6 requests`);
+  });
+
+  /** Loses a burst of 45 requests in a failover, just before the burst of a minute ago expires. */
+  async function loseBurst(cluster: VirtualCluster, client: Check): Promise<void> {
+    const start = cluster.clock.now();
+    await cluster.send(45, [0], client);
+    await cluster.pass(30_000, 100);
+    await cluster.send(1, [0], client);
+    await cluster.pass(start + 59_800 - cluster.clock.now(), 100);
+
+    const lostFrom = cluster.clock.now();
+    await cluster.send(45, [0], client);
+    cluster.home.data.undoSince(lostFrom);
+    cluster.home.hang();
+    await cluster.pass(300);
+  }
+
+  it('brings back lost units, although as many expire while a check times out', async () => {
+    const cluster = await VirtualCluster.start(1);
+    const client = cluster.client(sliding(100, 60_000));
+    await loseBurst(cluster, client);
+    await cluster.send(1, [0], client);
+    await cluster.noticeFailure();
+    await cluster.send(1, [0], client);
+
+    cluster.home.takeOver();
+    await cluster.pass(SETTLED_MS);
+    assert.equal(await cluster.used(client), 1 + 45 + 2);
+  });
+
   it('begins before the first check reaches the new primary', async () => {
     const cluster = await VirtualCluster.start();
     const flood = cluster.client(sliding(90, 60_000));
@@ -106,6 +157,78 @@ describe('a restore after an outage', () => {
     cluster.home.takeOver();
     const decision = await cluster.decide(0, flood);
     assert.deepEqual([decision.allowed, decision.by], [false, 'local']);
+  });
+});
+
+describe('if Redis hangs, and returns empty, a check that has timed out', () => {
+  /** This window has buckets of one second. */
+  const RATE = sliding(100, 35_000);
+
+  /** Gets a reply shortly before the end of a bucket, and then lets Redis hang for `ms`. */
+  async function hangAfterReply(cluster: VirtualCluster, client: Check, ms: number): Promise<void> {
+    await cluster.pass(1_900 - (cluster.clock.now() % 1_000));
+    await cluster.send(1, [0], client);
+    cluster.home.hang();
+    await cluster.pass(ms, 100);
+  }
+
+  async function returnEmpty(cluster: VirtualCluster): Promise<void> {
+    cluster.home.data.delete();
+    cluster.home.takeOver();
+    await cluster.pass(SETTLED_MS);
+  }
+
+  it('is restored without the refunded part of its reservation', async () => {
+    const cluster = await VirtualCluster.start(1);
+    const client = cluster.client(RATE);
+    await hangAfterReply(cluster, client, 200);
+    const reservation = { ...client, cost: 40 };
+    cluster.instance(0).settle(reservation, await cluster.decide(0, reservation), 5);
+
+    await returnEmpty(cluster);
+    assert.equal(await cluster.used(client), 1 + 5);
+  });
+
+  it('is restored without a refund that has followed its late reply', async () => {
+    const cluster = await VirtualCluster.start(1);
+    const client = cluster.client(RATE);
+    await hangAfterReply(cluster, client, 200);
+    const reservation = { ...client, cost: 40 };
+    const decision = await cluster.decide(0, reservation);
+    cluster.home.resume();
+    await cluster.pass(2, 1);
+    cluster.instance(0).settle(reservation, decision, 5);
+    await cluster.pass(100);
+
+    await returnEmpty(cluster);
+    assert.equal(await cluster.used(client), 1 + 5);
+  });
+
+  it('is restored only once if Redis has denied it too late', async () => {
+    const cluster = await VirtualCluster.start(2);
+    const client = cluster.client(RATE);
+    await hangAfterReply(cluster, client, 0);
+    // Redis will execute this check first. No instance remembers its units.
+    void cluster.instance(1).reserve([{ ...client, cost: 70, onFailure: 'allow' }]);
+    await cluster.pass(200);
+    assert.equal(await cluster.send(1, [0], { ...client, cost: 40 }), 1);
+    cluster.home.resume();
+    await cluster.pass(2, 1);
+
+    await returnEmpty(cluster);
+    assert.equal(await cluster.used(client), 1 + 40);
+  });
+
+  it('does not expire with a reply from long before it', async () => {
+    const cluster = await VirtualCluster.start(1);
+    const client = cluster.client(RATE);
+    await hangAfterReply(cluster, client, 10_000);
+    const sentAt = cluster.clock.now();
+    await cluster.send(1, [0], client);
+
+    await returnEmpty(cluster);
+    await cluster.pass(sentAt + 34_000 - cluster.clock.now(), 100);
+    assert.equal(await cluster.used(client), 1);
   });
 });
 
