@@ -16,6 +16,15 @@ function crashAll({ shards }: VirtualCluster): void {
   for (const shard of shards) shard.crash();
 }
 
+/**
+ * An instance that has no units to deliver starts no recovery until it learns of a loss. With slow
+ * replies, it asks the new primary for the counts of its fallbacks before that.
+ */
+function takeOverWithSlowReplies({ home }: VirtualCluster): void {
+  home.replyMs = 20;
+  home.takeOver();
+}
+
 describe('the units of an outage', () => {
   it('leave a flood no second quota in a short window', async () => {
     const cluster = await VirtualCluster.start();
@@ -120,6 +129,23 @@ describe('a restore after an outage', () => {
     assert.ok(used >= 4 && used <= 6, `${used} units for 6 requests`);
   });
 
+  it('does not revive them if the new primary is first asked for its count', async () => {
+    const cluster = await VirtualCluster.start(2);
+    const client = cluster.client(sliding(100, 60_000));
+    const start = cluster.clock.now();
+    await cluster.send(50, [1], client);
+    await cluster.pass(start + 59_900 - cluster.clock.now(), 100);
+    await cluster.send(1, [0], client);
+    cluster.home.hang();
+    await cluster.send(1, [0], client);
+    await cluster.noticeFailure();
+
+    cluster.home.data.delete('marks');
+    takeOverWithSlowReplies(cluster);
+    await cluster.pass(SETTLED_MS);
+    assert.equal(await cluster.used(client), 2);
+  });
+
   /** Loses a burst of 45 requests in a failover, just before the burst of a minute ago expires. */
   async function loseBurst(cluster: VirtualCluster, client: Check): Promise<void> {
     const start = cluster.clock.now();
@@ -146,6 +172,18 @@ describe('a restore after an outage', () => {
     cluster.home.takeOver();
     await cluster.pass(SETTLED_MS);
     assert.equal(await cluster.used(client), 1 + 45 + 2);
+  });
+
+  it('brings back lost units, although the new primary is first asked for its count', async () => {
+    const cluster = await VirtualCluster.start(1);
+    const client = cluster.client(sliding(100, 60_000));
+    await loseBurst(cluster, client);
+    await cluster.send(1, [0], client);
+    await cluster.noticeFailure();
+
+    takeOverWithSlowReplies(cluster);
+    await cluster.pass(SETTLED_MS);
+    assert.equal(await cluster.used(client), 1 + 45 + 1);
   });
 
   it('begins before the first check reaches the new primary', async () => {
