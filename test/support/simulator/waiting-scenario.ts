@@ -6,7 +6,7 @@ import { checkBounds } from './check-history.ts';
 import type { Dice, DrawOptions } from './draw-history.ts';
 import { diceOf, drawHistory } from './draw-history.ts';
 import type { History, HistoryEvent, Limits } from './history.ts';
-import { longestCheckMs } from './history.ts';
+import { longestCheckMs, TIMEOUT_MS } from './history.ts';
 import type { PlayedHistory, PlayedRequest } from './play-history.ts';
 
 /** The shortest wait ends before a check times out, and the longest spans several polls. */
@@ -77,7 +77,7 @@ function probesOf({ instances, limits, events }: History, at: number): readonly 
 
 /** Returns the violated guarantees, one sentence for each. */
 export function checkWaiting(history: History, played: PlayedHistory): readonly string[] {
-  const checkMs = longestCheckMs(history) + pausedMsOf(history);
+  const checkMs = longestCheckMs(history) + delayByPausesOf(history);
   // Only the last check of a request charges it, however long the request has waited before.
   const lastChecks = played.requests.map((request) => {
     if (request.decidedAt === NEVER) return request;
@@ -95,9 +95,12 @@ export function checkWaiting(history: History, played: PlayedHistory): readonly 
   return [...violations];
 }
 
-/** Returns the longest time for which a process may not have run. */
-function pausedMsOf({ events }: History): number {
-  return events.reduce((sum, event) => sum + (event.do === 'pause' ? event.ms : 0), 0);
+/**
+ * Returns the longest time by which pauses can delay a decision. After each pause, a process may
+ * wait for one more timeout, as docs/concepts/guarantees.md states.
+ */
+function delayByPausesOf({ events }: History): number {
+  return events.reduce((sum, event) => sum + (event.do === 'pause' ? event.ms + TIMEOUT_MS : 0), 0);
 }
 
 /** Finds a request that has ended too late, not at all, or with more than one report. */
