@@ -129,7 +129,7 @@ describe('a restore after an outage', () => {
     assert.ok(used >= 4 && used <= 6, `${used} units for 6 requests`);
   });
 
-  it('does not revive them if the new primary is first asked for its count', async () => {
+  it('does not revive expired units if the new primary is first asked for its count', async () => {
     const cluster = await VirtualCluster.start(2);
     const client = cluster.client(sliding(100, 60_000));
     const start = cluster.clock.now();
@@ -140,6 +140,7 @@ describe('a restore after an outage', () => {
     await cluster.send(1, [0], client);
     await cluster.noticeFailure();
 
+    // A missing watermark proves a loss, although the counter is intact.
     cluster.home.data.delete('marks');
     takeOverWithSlowReplies(cluster);
     await cluster.pass(SETTLED_MS);
@@ -257,10 +258,10 @@ describe('if Redis hangs, and returns empty, a check that has timed out', () => 
     assert.equal(await cluster.used(client), 1 + 40);
   });
 
-  it('does not expire with a reply from long before it', async () => {
+  it('expires at its own time if the last reply is more than five seconds old', async () => {
     const cluster = await VirtualCluster.start(1);
     const client = cluster.client(RATE);
-    await hangAfterReply(cluster, client, 10_000);
+    await hangAfterReply(cluster, client, 5_001);
     const sentAt = cluster.clock.now();
     await cluster.send(1, [0], client);
 
