@@ -65,7 +65,7 @@ if code == 'm' then
       return ends_at + GRACE_MS - now
     end,
 
-    has_ended = function(state)
+    has_ended = function(_, state)
       return state[1] <= now
     end,
   })

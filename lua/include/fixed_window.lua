@@ -57,5 +57,9 @@ if code == 'f' then
       end
       return (index + 1) * policy.window - now
     end,
+
+    has_ended = function(policy, state)
+      return (state[1] + 1) * policy.window <= now
+    end,
   })
 end

@@ -16,8 +16,8 @@ A state is a list { first, second }, and is never modified in place. `rules` has
     Returns the ms after which `state` has no effect, or nil to keep the TTL of the key.
     `stored_state` is the state that was read from Redis, which may be nil.
 
-  has_ended(state)
-    Is only needed if `decide` can continue a state that has ended.
+  has_ended(policy, state)
+    Exists only for windows, whose state is { the window, its units }.
 ]]
 local function number_pair(code, rules)
   local FIRST_INEXACT_INTEGER = 9007199254740992 -- 2^53
@@ -92,13 +92,20 @@ local function number_pair(code, rules)
   end
 
   local function remaining_in(policy, numbers)
-    local has_ended = rules.has_ended and rules.has_ended(numbers)
+    local has_ended = rules.has_ended and rules.has_ended(policy, numbers)
     local _, remaining = rules.decide(policy, not has_ended and numbers or nil, 0)
     return remaining
   end
 
   local function restore(i, policy, numbers)
     charge(i, policy, { numbers[1], numbers[2] })
+  end
+
+  local function add(i, policy, numbers)
+    if not rules.has_ended(policy, numbers) then
+      local _, _, _, _, next_state = decide(i, policy, numbers[2], nil, true)
+      charge(i, policy, next_state)
+    end
   end
 
   local function write()
@@ -116,6 +123,7 @@ local function number_pair(code, rules)
     refund = refund,
     remaining_in = remaining_in,
     restore = restore,
+    add = add,
     write = write,
   }
 end

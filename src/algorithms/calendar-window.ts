@@ -86,6 +86,8 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
     end: resetMs > 0 ? now + resetMs : end,
     count: Math.max(0, limit - remaining),
   }),
+  add: (policy, state, { end, count }, now) =>
+    calendarWindow.decide(policy, state, end > now ? count : 0, now, now).next,
   luaState: ({ end, count }) => [end, count],
   stateOf: ([end = 0, count = 0]) => ({ end, count }),
   isRedundant: () => false,

@@ -51,6 +51,10 @@ export const fixedWindow: CounterAlgorithm<FixedWindowPolicy, FixedWindowState> 
     index: Math.floor(now / windowMs),
     count: Math.max(0, limit - remaining),
   }),
+  add(policy, state, added, now) {
+    const units = expiresAt(policy, added) > now ? added.count : 0;
+    return decide(policy, state, units, now, now).next;
+  },
   luaState: ({ index, count }) => [index, count],
   stateOf: ([index = 0, count = 0]) => ({ index, count }),
   // Multiplies the limit of `strict` by the number of its windows that can overlap one window of

@@ -38,6 +38,8 @@ export class Shard {
   refusal: StoreError | undefined;
   /** The time from a call to its reply. The shard executes the call immediately. */
   replyMs = 1;
+  /** Keeps the restores of clients on their way to the shard, while other calls pass. */
+  restoresWaitFor: Promise<void> | undefined;
   /** The executed calls that concern counters. */
   readonly calls: { readonly script: string; readonly keys: readonly string[] }[] = [];
   #hang: PromiseWithResolvers<void> | undefined;
@@ -86,6 +88,9 @@ export class Shard {
   readonly run: ScriptRunner['run'] = async (script, keys, args) => {
     if (this.refusal !== undefined) throw this.refusal;
     if (this.#hang !== undefined) await this.#hang.promise;
+
+    const isRestore = script.name === 'restore' && keys.some((key) => key.includes('client-'));
+    if (isRestore && this.restoresWaitFor !== undefined) await this.restoresWaitFor;
 
     if (keys[0]?.includes(':c:') === true) this.calls.push({ script: script.name, keys });
     const reply = this.data.run(script, keys, args);

@@ -94,6 +94,40 @@ class Counter {
 const STORES = { Redis: redisAt, 'a leader': ledgerAt };
 
 for (const [name, storeAt] of Object.entries(STORES)) {
+  for (const policy of POLICIES.filter(({ algorithm }) => algorithm !== 'token-bucket')) {
+    describe(`the units of an outage in a ${policy.algorithm} in ${name}`, () => {
+      /** Returns the restore that delivers five units which were allowed at `unitsAt`. */
+      function deliveryAt(unitsAt: number): RestoreRequest {
+        const log = algorithmOf(policy).decide(policy, undefined, 5, unitsAt).next;
+        const noState = { state: undefined, stateAt: 0, maxRemaining: LIMIT };
+        return { counter: COUNTER, policy, ...noState, units: 5, unitsAt, log };
+      }
+
+      it('count only in their own window', async () => {
+        const counter = new Counter(storeAt, policy);
+        const delivery = deliveryAt(counter.now);
+        await counter.store.restore([delivery]);
+        assert.equal(await counter.used(), 5);
+
+        counter.now += DAY_MS;
+        if ('end' in policy) counter.policy = { ...policy, end: policy.end + DAY_MS };
+        await counter.charge(1);
+        await counter.store.restore([delivery]);
+        assert.equal(await counter.used(), 1);
+      });
+
+      it('are missing from the reply, too, if the counter was reset since', async () => {
+        const counter = new Counter(storeAt, policy);
+        const delivery = deliveryAt(counter.now);
+        await counter.reset();
+        const { counters } = await counter.store.restore([delivery]);
+        assert.equal(counters[0]?.remaining, LIMIT);
+      });
+    });
+  }
+}
+
+for (const [name, storeAt] of Object.entries(STORES)) {
   for (const policy of POLICIES) {
     describe(`${policy.algorithm} in ${name}`, () => {
       it('corrects only charges since the reset, also after later checks', async () => {
