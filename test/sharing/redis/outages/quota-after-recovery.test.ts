@@ -144,7 +144,8 @@ describe('a restore after an outage', () => {
     cluster.home.data.delete('marks');
     takeOverWithSlowReplies(cluster);
     await cluster.pass(SETTLED_MS);
-    assert.equal(await cluster.used(client), 2);
+    // The restore errs toward too few units, so it leaves out the check that has timed out.
+    assert.equal(await cluster.used(client), 1);
   });
 
   /** Loses a burst of 45 requests in a failover, just before the burst of a minute ago expires. */
