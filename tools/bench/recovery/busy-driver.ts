@@ -65,7 +65,12 @@ async function checkBusyKey(): Promise<void> {
 async function checkSteadyClient(): Promise<void> {
   const sentAt = Date.now();
   const decision = await short.take(keys.steady);
-  steadyCalls.push({ key: keys.steady, sentAt, isAllowed: decision.allowed });
+  steadyCalls.push({
+    key: keys.steady,
+    sentAt,
+    answeredAt: Date.now(),
+    isAllowed: decision.allowed,
+  });
 }
 
 async function checkFlood(flood: keyof typeof allowed): Promise<void> {
@@ -77,7 +82,7 @@ async function probe(key: string): Promise<Call> {
   const sentAt = Date.now();
   const reservation = await probeLimit.reserve(key);
   reservation.settle();
-  return { key, sentAt, isAllowed: reservation.allowed };
+  return { key, sentAt, answeredAt: Date.now(), isAllowed: reservation.allowed };
 }
 
 function startFlood(flood: keyof typeof allowed): void {

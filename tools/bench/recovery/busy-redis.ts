@@ -9,7 +9,7 @@ import { DriverProcess } from '../driver-process.ts';
 import { cpuMicroseconds } from '../process.ts';
 import { limitCpu } from './cpu-limit.ts';
 import type { BusyCommand, BusyReport, BusySettings, Call } from './messages.ts';
-import type { Column } from './output.ts';
+import type { Column, Measurement } from './output.ts';
 import { progress, showPercent, showSeconds } from './output.ts';
 import type { Store } from './stores.ts';
 
@@ -146,6 +146,18 @@ function deniedFraction(calls: readonly Call[], { from, to }: Pick<Period, 'from
   return inPeriod.filter(({ isAllowed }) => !isAllowed).length / inPeriod.length;
 }
 
+/**
+ * Counts the fallbacks of the probes that began and ended in a period. A probe that ends later may
+ * have met the fault, and one that began earlier may have met the start of the processes.
+ */
+export function countFallbacksWithin(
+  probes: readonly Call[],
+  { from, to }: Pick<Period, 'from' | 'to'>,
+): number {
+  const within = probes.filter(({ sentAt, answeredAt }) => sentAt >= from && answeredAt < to);
+  return within.filter(({ isAllowed }) => !isAllowed).length;
+}
+
 /** Describes the mean CPU use of the primaries in a period. */
 function showCpuUse({ cpuUse }: Period, isChosen = (_node: Redis) => true): string {
   const fractions = [...cpuUse].filter(([node]) => isChosen(node)).map(([, fraction]) => fraction);
@@ -224,7 +236,7 @@ export async function measureBusyRedis(
   startStore: () => Promise<Store>,
   checkout: string,
   plan: BusyPlan,
-): Promise<Column> {
+): Promise<Measurement> {
   // A control group can be removed only after its server has ended.
   using cpuLimits = new DisposableStack();
   await using store = await startStore();
@@ -235,5 +247,10 @@ export async function measureBusyRedis(
   }
 
   const periods = await play(store, applications, plan);
-  return columnOf(store, await applications.send(() => ({ kind: 'report' })), periods);
+  const reports = await applications.send(() => ({ kind: 'report' }));
+  const probes = reports.flatMap((report) => report.probes);
+  return {
+    figures: columnOf(store, reports, periods),
+    fallbacksBeforeFault: countFallbacksWithin(probes, periods.before),
+  };
 }

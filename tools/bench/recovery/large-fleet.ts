@@ -14,7 +14,6 @@ import { pagesOf } from '../../../src/base/pages.ts';
 import { heartbeatIntervalMs } from '../../../src/redis/fleet-timing.ts';
 import { ask } from '../../../test/support/instances/redis-fleet.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
-import { startRedis } from '../../../test/support/servers/redis.ts';
 import { startDelayProxy } from '../../../test/support/stand-ins/delay-proxy.ts';
 import { DriverProcess } from '../driver-process.ts';
 import { cpuMicroseconds } from '../process.ts';
@@ -22,8 +21,9 @@ import { median } from '../results.ts';
 import { DeliveryWatch } from './delivery-watch.ts';
 import { importLibrary, LIMIT, limitOptions, startGateway, untilFleetSize } from './instances.ts';
 import type { FleetCommand, FleetReport, FleetSettings } from './messages.ts';
-import type { Column } from './output.ts';
+import type { Measurement } from './output.ts';
 import { progress, showSeconds } from './output.ts';
+import type { Store } from './stores.ts';
 
 /** The fleet and the counters of one run. */
 export interface FleetPlan {
@@ -141,10 +141,17 @@ async function countWrongKeys(checkout: string, redis: Redis, keys: readonly str
   return wrong;
 }
 
-/** Plays one outage of a single Redis, which restarts without its data. */
-export async function measureLargeFleet(checkout: string, plan: FleetPlan): Promise<Column> {
+/**
+ * Plays one outage of a single Redis. The only checks before the fault open the connections while
+ * the processes start, so their fallbacks are not counted.
+ */
+export async function measureLargeFleet(
+  store: Store,
+  checkout: string,
+  plan: FleetPlan,
+): Promise<Measurement> {
   await using stack = new AsyncDisposableStack();
-  const redis = stack.use(await startRedis());
+  const redis = store.failingPrimary;
   const pingUrl = await startRelay(stack, redis, plan.delay);
   const urls = await Promise.all(
     Array.from({ length: plan.instances }, () => startRelay(stack, redis, plan.delay)),
@@ -154,21 +161,22 @@ export async function measureLargeFleet(checkout: string, plan: FleetPlan): Prom
 
   progress('requests during the outage');
   const keys = Array.from({ length: plan.counters }, (_, number) => `key-${number}`);
-  await redis.kill9();
+  await store.fail();
   await useKeys(keys);
 
   progress('recovery');
-  await redis.restart();
+  await store.recover();
   const returnedAt = performance.now();
   const { lastAt, busyPingMs, idlePingMs } = await watchDeliveries(redis, pingUrl);
   const cpuMs = cpuMicroseconds(redis.pid) / 1_000;
 
   progress('verification');
-  return {
+  const figures = {
     'round trip while Redis is idle': `${idlePingMs.toFixed(1)} ms`,
     'round trip during the deliveries': `${busyPingMs.toFixed(1)} ms`,
     'until the last delivery': showSeconds(lastAt - returnedAt),
     'CPU time of Redis': showSeconds(cpuMs),
     'wrong counts afterwards': `${await countWrongKeys(checkout, redis, keys)} of ${keys.length}`,
   };
+  return { figures };
 }

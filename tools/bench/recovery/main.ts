@@ -2,27 +2,32 @@
  * `npm run bench -- recovery`: measures how Sluice recovers from a fault of Redis, for
  * docs/concepts/benchmarks.md. The README of the benchmarks describes the method.
  *
- * Prints a Markdown table to stdout and progress to stderr. Needs an otherwise idle machine.
+ * Prints a Markdown table to stdout and progress to stderr. Needs an otherwise idle machine. Exits
+ * with 1 if a run is invalid, because it had fallbacks before its fault.
  */
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { wholeNumberFrom } from '../../whole-number.ts';
 import { describeCommit, describeMachine } from '../machine.ts';
+import { writeResults } from '../results.ts';
 import type { BusyPlan } from './busy-redis.ts';
 import { measureBusyRedis } from './busy-redis.ts';
 import { canLimitCpu } from './cpu-limit.ts';
 import type { FleetPlan } from './large-fleet.ts';
 import { measureLargeFleet } from './large-fleet.ts';
 import { measureManyCounters } from './many-counters.ts';
-import type { Column } from './output.ts';
-import { formatColumns, progress } from './output.ts';
+import type { Measurement, RunResult } from './output.ts';
+import { formatResults, isValid, progress } from './output.ts';
+import type { RealTime } from './priority.ts';
+import { canUseRealTime, chooseRealTime } from './priority.ts';
 import { startCrashingCluster, startCrashingRedis, startHangingRedis } from './stores.ts';
 
 /** The flags that all measurements have. */
-interface Checkouts {
+interface CommonFlags {
   readonly checkout: string;
   readonly before?: string;
+  readonly json?: string;
 }
 
 /** The flag of the measurements that have several setups of Redis. */
@@ -33,7 +38,7 @@ interface Choice {
 /** One setup, which gets a column for each checkout. */
 interface Run {
   readonly title: string;
-  measure(checkout: string): Promise<Column>;
+  measure(checkout: string, realTime: RealTime): Promise<Measurement>;
 }
 
 const ROOT = join(import.meta.dirname, '../../..');
@@ -57,7 +62,8 @@ function addMeasurement(name: string, description: string, isDefault = false): C
     .command(name, { isDefault })
     .description(description)
     .option('--checkout <folder>', 'the checkout to measure', ROOT)
-    .option('--before <folder>', 'also measure another checkout');
+    .option('--before <folder>', 'also measure another checkout')
+    .option('--json <file>', 'also write the results to a file');
 }
 
 function onlyOneOf(setups: readonly { name: string }[]): Option {
@@ -69,41 +75,55 @@ function chosenOf<T extends { name: string }>(setups: readonly T[], { only }: Ch
   return setups.filter(({ name }) => only === undefined || name === only);
 }
 
-function checkoutsOf({ before, checkout }: Checkouts): string[] {
+function checkoutsOf({ before, checkout }: CommonFlags): string[] {
   return [before, checkout].filter((folder) => folder !== undefined).map((each) => resolve(each));
 }
 
-function requireBundles(flags: Checkouts): void {
+function requireBundles(flags: CommonFlags): void {
   for (const checkout of checkoutsOf(flags)) {
     if (existsSync(join(checkout, 'dist/index.mjs'))) continue;
     program.error(`error: ${checkout} has no bundle (run npm run build there)`);
   }
 }
 
-async function printTable(runs: readonly Run[], flags: Checkouts): Promise<void> {
-  const columns: [string, Column][] = [];
+async function measureAndReport(
+  runs: readonly Run[],
+  flags: CommonFlags & Pick<BusyPlan, 'cpu'>,
+): Promise<void> {
+  const realTime = chooseRealTime({
+    isPermitted: canUseRealTime(),
+    hasCpuLimit: flags.cpu !== undefined,
+  });
+  const results: RunResult[] = [];
   for (const run of runs) {
     for (const checkout of checkoutsOf(flags)) {
       const title = `${run.title}, ${describeCommit(checkout)}`;
       progress(title);
-      columns.push([title, await run.measure(checkout)]);
+      results.push({ title, realTime, ...(await run.measure(checkout, realTime)) });
     }
   }
-  process.stdout.write(`${formatColumns(columns)}\n\n${describeMachine()}\n`);
+
+  const machine = describeMachine();
+  process.stdout.write(`${formatResults(results)}\n\n${machine}\n`);
+  if (flags.json !== undefined) {
+    const judged = results.map((result) => ({ ...result, isValid: isValid(result) }));
+    writeResults(flags.json, { machine, runs: judged });
+  }
+  if (!results.every(isValid)) process.exitCode = 1;
 }
 
 addMeasurement('counters', 'three gateways deliver many counters, with live traffic', true)
   .option('--counters <number>', 'counters with units of the outage', wholeNumberFrom(1_000), 1e5)
   .addOption(onlyOneOf(CRASHES))
-  .action((flags: Checkouts & Choice & { counters: number }) => {
+  .action((flags: CommonFlags & Choice & { counters: number }) => {
     const runs = chosenOf(CRASHES, flags).map(({ name, startStore }) => ({
       title: name,
-      async measure(checkout: string) {
-        await using store = await startStore();
+      async measure(checkout: string, realTime: RealTime) {
+        await using store = await startStore(realTime);
         return await measureManyCounters(store, checkout, flags.counters);
       },
     }));
-    return printTable(runs, flags);
+    return measureAndReport(runs, flags);
   });
 
 addMeasurement('busy', 'a busy Redis hangs, or a primary of a busy Cluster crashes')
@@ -112,7 +132,7 @@ addMeasurement('busy', 'a busy Redis hangs, or a primary of a busy Cluster crash
   .option('--cpu <percent>', 'limit each Redis server to a part of a core', wholeNumberFrom(1))
   .option('--seconds <number>', 'duration of the load after the fault', wholeNumberFrom(6), 25)
   .addOption(onlyOneOf(FAULTS_UNDER_LOAD))
-  .action(async (flags: Checkouts & Choice & Omit<BusyPlan, 'outageMs'>) => {
+  .action(async (flags: CommonFlags & Choice & Omit<BusyPlan, 'outageMs'>) => {
     if (flags.cpu !== undefined && !canLimitCpu) {
       progress('skipped: --cpu needs a writable control group with the CPU controller (try root)');
       return;
@@ -121,9 +141,10 @@ addMeasurement('busy', 'a busy Redis hangs, or a primary of a busy Cluster crash
     const limit = flags.cpu === undefined ? '' : ` with ${flags.cpu}% of a core`;
     const runs = chosenOf(FAULTS_UNDER_LOAD, flags).map(({ name, startStore, outageMs }) => ({
       title: `${name}${limit}, ${flags.processes} processes`,
-      measure: (checkout: string) => measureBusyRedis(startStore, checkout, { ...flags, outageMs }),
+      measure: (checkout: string, realTime: RealTime) =>
+        measureBusyRedis(() => startStore(realTime), checkout, { ...flags, outageMs }),
     }));
-    await printTable(runs, flags);
+    await measureAndReport(runs, flags);
   });
 
 addMeasurement('fleet', 'a large fleet delivers many counters to a distant Redis')
@@ -131,14 +152,17 @@ addMeasurement('fleet', 'a large fleet delivers many counters to a distant Redis
   .option('--counters <number>', 'counters with units of the outage', wholeNumberFrom(1_000), 1e5)
   .option('--delay <ms>', 'delay in each direction', wholeNumberFrom(0), 1)
   .option('--on-one-instance', 'one instance has all counters', false)
-  .action((flags: Checkouts & FleetPlan) => {
+  .action((flags: CommonFlags & FleetPlan) => {
     requireBundles(flags);
     const holders = flags.onOneInstance ? `1 of ${flags.instances}` : flags.instances;
     const run = {
       title: `counters on ${holders} instances`,
-      measure: (checkout: string) => measureLargeFleet(checkout, flags),
+      async measure(checkout: string, realTime: RealTime) {
+        await using store = await startCrashingRedis(realTime);
+        return await measureLargeFleet(store, checkout, flags);
+      },
     };
-    return printTable([run], flags);
+    return measureAndReport([run], flags);
   });
 
 await program.parseAsync();

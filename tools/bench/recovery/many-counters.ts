@@ -13,7 +13,7 @@ import { ask } from '../../../test/support/instances/redis-fleet.ts';
 import { DeliveryWatch, isWatched } from './delivery-watch.ts';
 import type { LimitName } from './instances.ts';
 import { LIMIT, startGateway, untilFleetSize, WINDOW_MS } from './instances.ts';
-import type { Column } from './output.ts';
+import type { Measurement } from './output.ts';
 import { progress, showSeconds } from './output.ts';
 import type { Store } from './stores.ts';
 
@@ -140,19 +140,24 @@ class Clients implements AsyncDisposable {
   }
 }
 
+/** Returns how many decisions the gateways have made without Redis since their start. */
+async function countFallbacks(gateways: readonly Gateway[]): Promise<number> {
+  const counts = await Promise.all(
+    gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_fallback_decisions_total/)),
+  );
+  return counts.reduce((sum, count) => sum + count);
+}
+
 async function takeSample(
   redis: Client,
   gateways: readonly Gateway[],
   watch: DeliveryWatch,
 ): Promise<Sample> {
-  const [info, ...fallbacks] = await Promise.all([
-    redis.info(),
-    ...gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_fallback_decisions_total/)),
-  ]);
+  const [info, fallbacks] = await Promise.all([redis.info(), countFallbacks(gateways)]);
   const field = (name: string): number => Number(new RegExp(`^${name}:(.+)`, 'm').exec(info)?.[1]);
   return {
     at: performance.now(),
-    fallbacks: fallbacks.reduce((sum, count) => sum + count),
+    fallbacks,
     deliveries: watch.writes,
     cpuSeconds: field('used_cpu_user') + field('used_cpu_sys'),
   };
@@ -208,7 +213,7 @@ export async function measureManyCounters(
   store: Store,
   checkout: string,
   counters: number,
-): Promise<Column> {
+): Promise<Measurement> {
   await using stack = new AsyncDisposableStack();
   const gateways = await Promise.all(
     Array.from({ length: INSTANCES }, async () =>
@@ -219,6 +224,7 @@ export async function measureManyCounters(
   const clients = stack.use(new Clients(gateways, store, counters));
   progress('requests before the outage');
   await clients.useAllKeys(INSTANCES);
+  const fallbacksBeforeFault = await countFallbacks(gateways);
   progress('requests during the outage');
   await store.fail();
   await clients.useAllKeys(BUSY.requests);
@@ -245,7 +251,7 @@ export async function measureManyCounters(
   const answers = clients.answers.filter(({ sentAt }) => sentAt >= returnedAt);
   const honest = answers.filter(({ client }) => client === 'honest');
   const denied = honest.filter(({ status }) => status !== 200);
-  return {
+  const figures = {
     'until the last fallback': showSeconds(lastFallback.at - returnedAt),
     'until the last delivery': showSeconds(lastDelivery.at - returnedAt),
     'CPU time of Redis': `${(lastDelivery.cpuSeconds - first.cpuSeconds).toFixed(1)} s`,
@@ -257,4 +263,5 @@ export async function measureManyCounters(
     'honest requests that failed': `${denied.length} of ${honest.length}`,
     'wrong counts afterwards': await clients.verifyCounts(),
   };
+  return { figures, fallbacksBeforeFault };
 }

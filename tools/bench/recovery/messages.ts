@@ -24,6 +24,7 @@ export type BusyCommand =
 export interface Call {
   readonly key: string;
   readonly sentAt: number;
+  readonly answeredAt: number;
   readonly isAllowed: boolean;
 }
 

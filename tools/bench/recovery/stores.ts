@@ -6,6 +6,8 @@ import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
 import { startRedisCluster } from '../../../test/support/servers/redis-cluster.ts';
+import type { RealTime } from './priority.ts';
+import { prioritize } from './priority.ts';
 
 /** A Redis whose outage the benchmark starts and ends. */
 export interface Store extends AsyncDisposable {
@@ -28,9 +30,10 @@ export interface Store extends AsyncDisposable {
  * Starts three primaries with a replica each. The first primary crashes. Its replica takes over
  * only on command, so that the measurement decides how long the outage lasts.
  */
-export async function startCrashingCluster(): Promise<Store> {
+export async function startCrashingCluster(realTime: RealTime): Promise<Store> {
   const args = ['--cluster-replica-no-failover', 'yes'];
   const cluster = await startRedisCluster({ nodeTimeoutMs: 5_000, args });
+  for (const node of cluster.nodes) await prioritize(node, realTime);
   const [primary, , , replica] = cluster.nodes;
   assert(primary !== undefined && replica !== undefined, 'the first primary has a replica');
   const lastSlot = Math.floor(16_384 / 3);
@@ -50,21 +53,24 @@ export async function startCrashingCluster(): Promise<Store> {
 }
 
 /** Starts a single server that crashes, and restarts without its data. */
-export async function startCrashingRedis(): Promise<Store> {
+export async function startCrashingRedis(realTime: RealTime): Promise<Store> {
   const redis = await startRedis();
+  await prioritize(redis, realTime);
   return {
     ...singleServer(redis),
     fail: () => redis.kill9(),
     async recover() {
       await redis.restart();
+      await prioritize(redis, realTime);
       return redis;
     },
   };
 }
 
 /** Starts a single server that hangs, and then continues with its data and its connections. */
-export async function startHangingRedis(): Promise<Store> {
+export async function startHangingRedis(realTime: RealTime): Promise<Store> {
   const redis = await startRedis();
+  await prioritize(redis, realTime);
   return {
     ...singleServer(redis),
     fail: async () => redis.freeze(),
