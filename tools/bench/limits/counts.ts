@@ -43,6 +43,7 @@ export function countOutcomes(phases: Record<PhaseName, readonly Outcome[]>) {
     healthy: countHealthy(healthy),
     failover: countOutage(failover),
     crash: countOutage(crash),
+    restart: countRestart(crash),
     hang: countOutage(hang),
     longestWaitMs: {
       failover: longestSteadyWait(failover),
@@ -85,6 +86,16 @@ function countOutage(outcomes: readonly Outcome[]) {
   };
 }
 
+/** Counts the additional clients of the crash, after which Redis restarts empty. */
+function countRestart(outcomes: readonly Outcome[]) {
+  const job = failed(outcomes, 'job').filter(({ plannedMs }) => plannedMs >= OUTAGE.endMs);
+  return {
+    floodAllowed: allowed(outcomes, 'returningFlood').length,
+    jobFailed: job.length,
+    jobErrors: job.filter(({ status }) => status !== 429).length,
+  };
+}
+
 function allowed(outcomes: readonly Outcome[], kind: ClientKind): Outcome[] {
   return outcomes.filter(({ client, status }) => client === kind && status === 200);
 }
@@ -110,7 +121,7 @@ export function resultOf(run: LimitsRun, title: string): FleetResult {
 export function findDisagreements(first: LimitsRun, second: LimitsRun): string[] {
   const lines: string[] = [];
   for (const [title, result] of Object.entries(first.fleets)) {
-    for (const phase of ['healthy', 'crash', 'hang'] as const) {
+    for (const phase of ['healthy', 'crash', 'restart', 'hang'] as const) {
       const others: Record<string, number> = resultOf(second, title)[phase];
       for (const [name, count] of Object.entries(result[phase])) {
         const other = others[name] ?? assert.fail(`a run lacks ${name}; measure it again`);

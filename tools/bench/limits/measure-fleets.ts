@@ -73,7 +73,7 @@ async function measureFleet({ onServer, onCluster }: Deployments, origin: number
     onCluster && play(onCluster, PHASES.failover, origin, onCluster.apiKeys),
     onCluster && sleepUntil(crashAt).then(() => onCluster.cluster.timeTakeover()),
   ]);
-  // All outages have the same clients, so a fleet that ignores Redis needs no failover of its own.
+  // The crash has all clients of the failover, so a fleet that ignores Redis needs no failover.
   const counts = countOutcomes({ healthy, failover: failover ?? crash, crash, hang });
   return { title: onServer.title, counts, takeoverMs };
 }
@@ -197,7 +197,7 @@ async function runClient(fleet: RunningFleet, client: Client, key: string, start
 
   const outcomes: Promise<Outcome>[] = [];
   for (const [i, plannedMs] of client.timesMs.entries()) {
-    const instance = client.instance ?? i;
+    const instance = client.instance ?? client.instanceOf?.(i) ?? i;
     await sleepUntil(start + plannedMs);
     if (client.hasOneConnection) await outcomes.at(-1);
     const outcome = sendTimed(plannedMs, () =>

@@ -1,6 +1,6 @@
 /** When each client sends its requests, and when Redis fails. */
 import type { Redis } from '../../../test/support/servers/redis.ts';
-import { BURST, LIMIT } from './fleets.ts';
+import { BURST, INSTANCES, LIMIT } from './fleets.ts';
 
 export const MINUTE_MS = 60_000;
 export const WARM_UP_REQUESTS = 150;
@@ -15,9 +15,14 @@ export const OUTAGE = { startMs: 10_000, endMs: 20_000 };
 export const HEALTHY_FLOOD_MS = 75_000;
 /** The requests per minute of the client that is near its limit. */
 const NEAR_LIMIT = 0.95 * LIMIT;
+/** The job sends two batches of this size. The second batch follows the restart of Redis. */
+const JOB_BATCH = BURST;
+/** The requests that the returning flood sends to each instance before Redis crashes. */
+const RETURNING_FLOOD_PER_INSTANCE = 30;
 
 /** The clients of one kind are counted together. */
-export type ClientKind = 'flood' | 'newFlood' | 'steady' | 'nearLimit' | 'burst' | 'batch';
+export type ClientKind =
+  'flood' | 'newFlood' | 'steady' | 'nearLimit' | 'burst' | 'batch' | 'job' | 'returningFlood';
 
 /** A client, which has an API key of its own. */
 export interface Client {
@@ -26,6 +31,8 @@ export interface Client {
   readonly timesMs: readonly number[];
   /** The only instance that the client uses. By default, it uses all instances in rotation. */
   readonly instance?: number;
+  /** Returns the instance for the request with this index, instead of the rotation. */
+  readonly instanceOf?: (request: number) => number;
   /** The client keeps one connection open. By default, each request has a new connection. */
   readonly hasOneConnection?: boolean;
 }
@@ -80,6 +87,31 @@ const OUTAGE_CLIENTS: readonly Client[] = [
   ),
 ];
 
+/**
+ * These clients show both sides of restoring counters after an empty restart. They send nothing
+ * during the outage, and return after every product has reconnected to Redis.
+ */
+const RESTART_CLIENTS: readonly Client[] = [
+  {
+    // The batches are 64 s apart, and use two instances, so that they fit a divided limit too. The
+    // third instance gets one request just before the crash. It sees the count of the first batch
+    // only then, and cannot know that this batch expires before the second batch.
+    kind: 'job',
+    timesMs: [...burstAt(-37_800, JOB_BATCH), 9_400, ...burstAt(26_200, JOB_BATCH)],
+    instanceOf: (request) => (request === JOB_BATCH ? 2 : request % 2),
+  },
+  {
+    // This client uses 90% of its limit before the crash, on one instance after the other. It gets
+    // more than the limit if the restored count is too low.
+    kind: 'returningFlood',
+    timesMs: [
+      ...times({ startMs: 60, requests: INSTANCES * RETURNING_FLOOD_PER_INSTANCE, perSecond: 10 }),
+      ...times({ startMs: 25_040, requests: 200, perSecond: 20 }),
+    ],
+    instanceOf: (request) => Math.floor(request / RETURNING_FLOOD_PER_INSTANCE) % INSTANCES,
+  },
+];
+
 const CRASH: Phase['outage'] = { begin: (redis) => redis.kill9(), end: (redis) => redis.restart() };
 
 /**
@@ -89,7 +121,11 @@ const CRASH: Phase['outage'] = { begin: (redis) => redis.kill9(), end: (redis) =
 export const PHASES = {
   healthy: { startMs: 37_000, clients: HEALTHY_CLIENTS },
   failover: { startMs: MINUTE_MS + 2_000, clients: OUTAGE_CLIENTS, outage: CRASH },
-  crash: { startMs: 2 * MINUTE_MS + 2_000, clients: OUTAGE_CLIENTS, outage: CRASH },
+  crash: {
+    startMs: 2 * MINUTE_MS + 2_000,
+    clients: [...OUTAGE_CLIENTS, ...RESTART_CLIENTS],
+    outage: CRASH,
+  },
   hang: {
     startMs: 3 * MINUTE_MS + 2_000,
     clients: OUTAGE_CLIENTS,

@@ -2,6 +2,7 @@
 import { table } from '../../reference/markdown.ts';
 import type { FleetResult, LimitsRun } from './counts.ts';
 import { resultOf } from './counts.ts';
+import type { Fleet } from './fleets.ts';
 import { FLEETS } from './fleets.ts';
 import type { OutageName } from './schedule.ts';
 
@@ -16,6 +17,9 @@ interface Figure {
 }
 
 const TITLES = Object.values(FLEETS).map(({ title }) => title);
+const TITLES_WITH_REDIS = Object.values<Fleet>(FLEETS)
+  .filter(({ ignoresRedis }) => !ignoresRedis)
+  .map(({ title }) => title);
 
 const HEALTHY: readonly Figure[] = [
   {
@@ -40,7 +44,28 @@ const HEALTHY: readonly Figure[] = [
   },
 ];
 
+const RESTART: readonly Figure[] = [
+  {
+    title: 'returning flood: allowed, of 290',
+    ideal: '100',
+    format: range(({ restart }) => restart.floodAllowed),
+  },
+  {
+    title: 'job: failed, of the 60 after the restart',
+    ideal: '0',
+    format: failures(
+      ({ restart }) => restart.jobFailed,
+      ({ restart }) => restart.jobErrors,
+    ),
+  },
+];
+
 function figuresOf(outage: OutageName): Figure[] {
+  const failuresOf = (client: 'steady' | 'nearLimit' | 'burst') =>
+    failures(
+      (result) => result[outage][`${client}Failed`],
+      (result) => result[outage][`${client}Errors`],
+    );
   const newFlood = range((result) => result[outage].newFloodAllowed);
   const inOutage = range((result) => result[outage].newFloodAllowedInOutage);
   return [
@@ -57,14 +82,14 @@ function figuresOf(outage: OutageName): Figure[] {
     {
       title: 'burst on one instance: failed, of 60',
       ideal: '0',
-      format: failures(outage, 'burst'),
+      format: failuresOf('burst'),
     },
     {
       title: 'one connection at 95%: failed, of 95',
       ideal: '0',
-      format: failures(outage, 'nearLimit'),
+      format: failuresOf('nearLimit'),
     },
-    { title: 'steady clients: failed, of 175', ideal: '0', format: failures(outage, 'steady') },
+    { title: 'steady clients: failed, of 175', ideal: '0', format: failuresOf('steady') },
     {
       title: 'steady clients: longest wait, s',
       ideal: '0',
@@ -73,7 +98,7 @@ function figuresOf(outage: OutageName): Figure[] {
   ];
 }
 
-/** Returns a table of all fleets for each phase, and the conditions of the runs. */
+/** Returns a table of the fleets for each situation, and the conditions of the runs. */
 export function formatComparison(runs: readonly LimitsRun[]): string {
   const versions = new Set(runs.flatMap((run) => run.versions));
   const machines = new Set(runs.map((run) => run.machine));
@@ -85,16 +110,22 @@ export function formatComparison(runs: readonly LimitsRun[]): string {
       runs,
     ),
     formatPhase('The only Redis crashes, and returns empty after 10 s', figuresOf('crash'), runs),
+    formatPhase('After that empty restart', RESTART, runs, TITLES_WITH_REDIS),
     formatPhase('The only Redis hangs for 10 s', figuresOf('hang'), runs),
     `${describeTakeovers(runs)} ${describeUndecided(runs)} ` +
       `Versions: ${[...versions].join(', ')}. Machine: ${[...machines].join('; ')}.`,
   ].join('\n\n');
 }
 
-function formatPhase(name: string, figures: readonly Figure[], runs: readonly LimitsRun[]): string {
+function formatPhase(
+  name: string,
+  figures: readonly Figure[],
+  runs: readonly LimitsRun[],
+  titles = TITLES,
+): string {
   const header = [name, ...figures.map(({ title }) => title)];
   const ideals = ['*ideal*', ...figures.map(({ ideal }) => `*${ideal}*`)];
-  const rows = TITLES.map((title) => {
+  const rows = titles.map((title) => {
     const results = resultsOf(runs, title);
     return [title, ...figures.map(({ format }) => format(results))];
   });
@@ -137,10 +168,10 @@ export function formatRange(values: readonly number[], decimals: number): string
 }
 
 /** Formats a number of failed requests, and says whether they got a 429 or an error. */
-function failures(outage: OutageName, client: 'steady' | 'nearLimit' | 'burst'): Figure['format'] {
+function failures(countFailed: Count, countErrors: Count): Figure['format'] {
   return (results) => {
-    const failed = range((result) => result[outage][`${client}Failed`])(results);
-    const errors = range((result) => result[outage][`${client}Errors`])(results);
+    const failed = range(countFailed)(results);
+    const errors = range(countErrors)(results);
     if (failed === '0') return failed;
     if (errors === '0') return `${failed} throttled`;
     return errors === failed ? `${errors} errors` : `${failed} (${errors} errors)`;

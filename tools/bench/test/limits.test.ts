@@ -5,7 +5,7 @@ import { it } from 'node:test';
 import type { LimitsRun, Outcome } from '../limits/counts.ts';
 import { countOutcomes, findDisagreements, resultOf } from '../limits/counts.ts';
 import { GUIDE_SETTINGS } from '../limits/failover-cluster.ts';
-import { FLEETS } from '../limits/fleets.ts';
+import { FLEETS, INSTANCES, LIMIT } from '../limits/fleets.ts';
 import { describePicture, drawPicture } from '../limits/picture.ts';
 import { filesWithLimits, readPublishedLimits } from '../limits/published-limits.ts';
 import type { ClientKind } from '../limits/schedule.ts';
@@ -72,6 +72,20 @@ it('an error or a 429 is a failure, but a slow response is not', () => {
   assert.deepEqual(result.longestWaitMs, { failover: 0, crash: 3_000, hang: 0 });
 });
 
+it('the table of the empty restart has the flood and the second batch, and lacks nginx', () => {
+  const tableOf = (repeated: Outcome) =>
+    formatComparison([runWith(7, repeated, 'crash')])
+      .split('\n\n')
+      .find((table) => table.startsWith('| After that empty restart')) ?? assert.fail('no table');
+  const rowOf = (repeated: Outcome) => /^\| Sluice .*/m.exec(tableOf(repeated))?.[0];
+
+  assert.equal(rowOf(outcome('returningFlood', 1_000)), '| Sluice | 7 | 0 |');
+  assert.equal(rowOf(outcome('job', 26_000, 429)), '| Sluice | 0 | 7 throttled |');
+  assert.equal(rowOf(outcome('job', 26_000, 500)), '| Sluice | 0 | 7 errors |');
+  assert.equal(rowOf(outcome('job', -37_000, 429)), '| Sluice | 0 | 0 |');
+  assert.doesNotMatch(tableOf(outcome('job', 0)), /nginx/);
+});
+
 it('requests without a decision are reported only if Redis was healthy', () => {
   const reportAt = (ms: number) => formatComparison([runWith(2, outcome('steady', ms, 500))]);
 
@@ -100,7 +114,7 @@ it('two failovers need not agree, and their table shows both', () => {
 it('no flood gets a new fixed window during a phase with an outage', () => {
   const lastOffsetMs = (Object.keys(FLEETS).length - 1) * FLEET_OFFSET_MS;
   for (const { startMs, clients } of [PHASES.failover, PHASES.crash, PHASES.hang]) {
-    const floods = clients.filter(({ kind }) => kind === 'flood' || kind === 'newFlood');
+    const floods = clients.filter(({ kind }) => /flood$/i.test(kind));
     const durationMs = Math.max(...floods.flatMap(({ timesMs }) => timesMs));
     assert.ok((startMs % MINUTE_MS) + lastOffsetMs + durationMs < MINUTE_MS);
   }
@@ -113,6 +127,18 @@ it('the client on one connection has used 95% of its limit when the outage begin
 
   assert.equal(countInMinuteFrom(OUTAGE.startMs - MINUTE_MS), 95);
   assert.equal(countInMinuteFrom(OUTAGE.startMs), 95);
+});
+
+it('the job stays within the limit, even if the limit is divided among the instances', () => {
+  const job = PHASES.crash.clients.find(({ kind }) => kind === 'job') ?? assert.fail('no job');
+  const requests = job.timesMs.map((ms, i) => ({ ms, instance: job.instanceOf?.(i) }));
+
+  for (const first of requests) {
+    const inMinute = requests.filter(({ ms }) => ms >= first.ms && ms < first.ms + MINUTE_MS);
+    for (const ofInstance of Map.groupBy(inMinute, ({ instance }) => instance).values()) {
+      assert.ok(ofInstance.length <= LIMIT / INSTANCES);
+    }
+  }
 });
 
 it('the Cluster of the failover has the settings of the guide, except for its credentials', () => {
