@@ -102,8 +102,9 @@ local function number_pair(code, rules)
   end
 
   local function add(i, policy, numbers)
+    local IS_FORCED = true
     if not rules.has_ended(policy, numbers) then
-      local _, _, _, _, next_state = decide(i, policy, numbers[2], nil, true)
+      local _, _, _, _, next_state = decide(i, policy, numbers[2], nil, IS_FORCED)
       charge(i, policy, next_state)
     end
   end
@@ -123,7 +124,7 @@ local function number_pair(code, rules)
     refund = refund,
     remaining_in = remaining_in,
     restore = restore,
-    add = add,
+    add = rules.has_ended and add,
     write = write,
   }
 end
