@@ -31,7 +31,7 @@ async function allowedOf(instances: number, events: readonly HistoryEvent[]): Pr
     nodes: NODES,
     delays: DELAYS,
     epoch: EPOCH,
-    limits: { a: { rate: `${LIMIT}/1h` } },
+    limits: { a: { rate: `${LIMIT}/1h`, cost: 'header:x-cost' } },
     events: events.toSorted((a, b) => a.at - b.at),
     restMs: 100,
   };
@@ -45,6 +45,18 @@ describe('a flood in a Redis Cluster', () => {
     const all = [0, 1, 2];
     const events = [CRASH, ...flood(5_000, all), ...flood(14_000, all)];
     assert.equal(await allowedOf(3, events), LIMIT);
+  });
+
+  it('gets its limit once if the replica has the watermark, but not the last charges', async () => {
+    const request = { do: 'request', on: 0, client: CLIENTS.movingFlood } as const;
+    const events = [
+      { ...request, at: 3_400 },
+      { ...request, at: 3_490, cost: LIMIT - 1 },
+      { ...CRASH, at: 3_500, lag: 20 },
+      ...flood(14_000, [1]),
+    ];
+    // Only the new run ID tells the first instance to restore its count.
+    assert.equal(await allowedOf(3, events), 2);
   });
 
   it('gets its limit twice if it moves to an instance that does not know it', async () => {

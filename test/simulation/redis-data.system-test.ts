@@ -56,14 +56,14 @@ const SET: LuaScript = {
   source: "return redis.call('SET', KEYS[1], ARGV[1])",
 };
 /**
- * Precedes each script. It lets no key expire, because real time would pass meanwhile, and denies
- * INFO, as the simulated Redis does.
+ * Precedes each script. It lets no key expire, because real time would pass meanwhile, and gives
+ * both servers the same run ID.
  */
 const PRELUDE = `
 local real = redis
 local function run(name, ...)
-  if name == 'INFO' then return { err = 'NOPERM' } end
   local args = { ... }
+  if name == 'INFO' and args[1] == 'server' then return 'run_id:same' end
   if args[3] == 'PX' then args[4] = 100000000 end
   if name == 'PEXPIRE' then args[2] = 100000000 end
   return real.pcall(name, unpack(args))

@@ -39,7 +39,7 @@ class Fixture implements ScriptRunner {
   /** The nodes by slot, as the client knows them. */
   readonly nodes = ['a', 'b'];
   /** The server that has slot 0. If it is not the known node, a call is redirected. */
-  firstServer = 'a';
+  #firstServer = 'a';
   /** Whether an outdated slot map undoes each redirection before the reply arrives. */
   isMapOutdated = false;
   /** Selects the calls to slot 0 that fail, by the name of their script. */
@@ -63,12 +63,16 @@ class Fixture implements ScriptRunner {
     if (keys.some((key) => this.slotOf(key) === 1)) return this.secondSlot.run(script, keys, args);
     if (this.refuses(script.name)) throw REFUSED;
 
-    if (!this.isMapOutdated) this.nodes[0] = this.firstServer;
-    onSent?.(this.firstServer);
-    const reply = this.firstSlot.run(script, keys, args);
-    // The simulated Redis has no INFO, so the name of the server stands in for its run ID.
-    return script.name === 'mark' && Array.isArray(reply) ? reply.with(3, this.firstServer) : reply;
+    if (!this.isMapOutdated) this.nodes[0] = this.#firstServer;
+    onSent?.(this.#firstServer);
+    return this.firstSlot.run(script, keys, args);
   };
+
+  /** Lets another server take over slot 0, without telling the client. */
+  replaceFirstServer(): void {
+    this.#firstServer = 'c';
+    this.firstSlot.failOver();
+  }
 
   async start(): Promise<RedisStrategy> {
     const strategy = new RedisStrategy({
@@ -164,7 +168,7 @@ describe('a watermark that is redirected to another node', () => {
   it('is no rollback if that node has all writes', async () => {
     const fixture = new Fixture();
     const strategy = await fixture.start();
-    fixture.firstServer = 'c';
+    fixture.replaceFirstServer();
     strategy.watermarks.checkAll();
     await fixture.pass(SETTLED_MS);
 
@@ -174,7 +178,7 @@ describe('a watermark that is redirected to another node', () => {
   it('is no rollback if the slot map names the previous node again', async () => {
     const fixture = new Fixture();
     const strategy = await fixture.start();
-    fixture.firstServer = 'c';
+    fixture.replaceFirstServer();
     fixture.isMapOutdated = true;
     strategy.watermarks.checkAll();
     await fixture.pass(SETTLED_MS);
@@ -194,7 +198,7 @@ describe('a watermark that is redirected to another node', () => {
       await fixture.spend(strategy, FIRST, 10);
       await fixture.pass(SETTLED_MS);
       fixture.firstSlot.undoSince(snapshotAt);
-      fixture.firstServer = 'c';
+      fixture.replaceFirstServer();
       fixture.isMapOutdated = isMapOutdated;
       strategy.watermarks.checkAll();
       await fixture.pass(SETTLED_MS);

@@ -48,7 +48,6 @@ export class Shard {
   constructor(name: string, clock: VirtualClock) {
     this.name = name;
     this.data = new RedisData(() => clock.now());
-    this.data.info = 'run_id:primary';
     this.#clock = clock;
   }
 
@@ -82,7 +81,7 @@ export class Shard {
     this.#hang?.reject(CLOSED);
     this.resume();
     this.name = `replica of ${this.name}`;
-    this.data.info = `${this.data.info}Replica`;
+    this.data.failOver();
   }
 
   readonly run: ScriptRunner['run'] = async (script, keys, args) => {

@@ -103,6 +103,7 @@ export type Disturbance = { readonly at: number } & (
   | { readonly do: 'isolate'; readonly all: readonly number[]; readonly ms: number }
   | { readonly do: 'etcd hangs'; readonly ms: number }
   | { readonly do: 'slow network'; readonly by: number; readonly ms: number }
+  /** Redis restarts with a new run ID: empty, or with all data from its append-only file. */
   | {
       readonly do: 'redis crashes';
       readonly node: number;
@@ -110,7 +111,10 @@ export type Disturbance = { readonly at: number } & (
       readonly losesData: boolean;
     }
   | { readonly do: 'redis hangs'; readonly node: number; readonly ms: number }
-  /** A replica takes over, or Redis restarts from a snapshot, without the last `lag` ms. */
+  /**
+   * A replica takes over at the same address, without the writes of the last `lag` ms. A restart
+   * from a snapshot has the same effect on the instances.
+   */
   | { readonly do: 'failover'; readonly node: number; readonly ms: number; readonly lag: number }
   /**
    * A primary of a cluster crashes or hangs permanently. After `ms`, its replica takes over under

@@ -141,6 +141,11 @@ function newcomersOf({ events }: History): readonly number[] {
   return events.flatMap((event) => (event.do === 'grow' ? event.all : []));
 }
 
+/** Returns whether Redis restarts with all its data, which takes an append-only file. */
+function needsAof({ events }: History): boolean {
+  return events.some((event) => event.do === 'redis crashes' && !event.losesData);
+}
+
 /** Leaders require TCP. The replicated strategies meet more faults with UDP, which loses messages. */
 function transportOf({ limits }: Config): 'tcp' | 'udp' {
   const hasLeaders = limits
@@ -176,7 +181,7 @@ class Player {
   constructor(history: History, modules: Modules, trace?: (line: string) => void) {
     this.#history = history;
     this.#modules = modules;
-    this.#world = new World({ ...history, trace });
+    this.#world = new World({ ...history, hasAof: needsAof(history), trace });
     this.#upstream = new SimulatedUpstream(this.#world.clock, history.upstream);
     const config = configOfHistory(history, history.limits);
     this.#peers = history.peers && {
@@ -426,11 +431,11 @@ class Player {
       case 'redis crashes':
         node?.crash();
         if (event.losesData) node?.data.delete();
-        return () => node?.start();
+        return () => node?.restart();
       case 'failover':
         node?.crash();
         node?.data.undoSince(node.now - event.lag);
-        return () => node?.start();
+        return () => node?.failOver();
       case 'takeover':
         return node && this.#failPrimary(node, event);
       case 'redis hangs':

@@ -24,6 +24,7 @@ const WRONG_TYPE: LuaValue = {
 /** Writes can be undone for this long. */
 const UNDO_MS = 10_000;
 const WRITES_PER_CLEANUP = 20_000;
+const RUN_ID_LENGTH = 40;
 /** Redis accepts more arguments for these commands, which the simulator must not ignore. */
 const MAX_ARGUMENTS: Readonly<Record<string, number>> = {
   SET: 4,
@@ -39,8 +40,10 @@ const compiled = new Map<string, CompiledScript>();
 export class RedisData {
   /** The clock of the node, in Unix milliseconds. */
   readonly now: () => number;
-  /** The reply to INFO, for any section. By default, the command is not permitted. */
-  info: LuaValue = { $err: 'ERR the simulated Redis has no INFO' };
+  readonly #hasAof: boolean;
+  /** The number of server processes that have had this data, including the current process. */
+  #runs = 1;
+  #wasReplica = false;
   readonly #entries = new Map<string, StoredValue>();
   #writes: {
     readonly at: number;
@@ -50,8 +53,33 @@ export class RedisData {
     readonly undo: (() => void) | undefined;
   }[] = [];
 
-  constructor(now: () => number) {
+  /** @param hasAof whether the server and its replicas write an append-only file */
+  constructor(now: () => number, { hasAof = false } = {}) {
     this.now = now;
+    this.#hasAof = hasAof;
+  }
+
+  /** The reply to INFO, for any section. It has the fields that `server_run.lua` reads. */
+  get info(): string {
+    return [
+      `run_id:${String(this.#runs).padStart(RUN_ID_LENGTH, '0')}`,
+      `aof_enabled:${Number(this.#hasAof)}`,
+      'role:master',
+      // Redis reports the offset at which it was promoted, or -1 if it has started as a primary.
+      `second_repl_offset:${this.#wasReplica ? 1 : -1}`,
+    ].join('\r\n');
+  }
+
+  /** Continues with the same keys and a new run ID, as a server that has started again. */
+  restart(): void {
+    this.#runs += 1;
+    this.#wasReplica = false;
+  }
+
+  /** Continues with the same keys and a new run ID, as a replica that has become the primary. */
+  failOver(): void {
+    this.#runs += 1;
+    this.#wasReplica = true;
   }
 
   /** @throws LuaError with the error that Redis would reply */

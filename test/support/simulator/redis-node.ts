@@ -27,10 +27,10 @@ export class RedisNode {
   /** Called after a crash, for each connection. */
   readonly onCrash = new Set<() => void>();
 
-  constructor(clock: Clock, name: string) {
+  constructor(clock: Clock, name: string, { hasAof = false } = {}) {
     this.name = name;
     this.#clock = clock;
-    this.data = new RedisData(() => this.now);
+    this.data = new RedisData(() => this.now, { hasAof });
   }
 
   /** The time by its clock, in Unix milliseconds. */
@@ -79,7 +79,14 @@ export class RedisNode {
     this.#dropPackets();
     for (const closed of this.onCrash) closed();
   }
-  start(): void {
+  /** Starts the server again after a crash. */
+  restart(): void {
+    this.data.restart();
+    this.isUp = true;
+  }
+  /** Continues after a crash as a replica that gets the address of this node. */
+  failOver(): void {
+    this.data.failOver();
     this.isUp = true;
   }
   hang(): void {
@@ -94,8 +101,8 @@ export class RedisNode {
   promoteReplica(): void {
     this.life += 1;
     this.name = `${this.name}-replica`;
-    this.isUp = true;
     this.#isHung = false;
     this.#dropPackets();
+    this.failOver();
   }
 }

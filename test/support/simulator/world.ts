@@ -23,6 +23,8 @@ export interface Delays {
 export interface WorldOptions {
   readonly seed: number;
   readonly nodes: number;
+  /** Whether the nodes write an append-only file. Default: false. */
+  readonly hasAof?: boolean;
   readonly delays: Delays;
   /** See `History.serviceTimeScale`. */
   readonly serviceTimeScale?: number;
@@ -53,7 +55,7 @@ export class World {
     this.#random = seededRandom(options.seed);
     this.nodes = Array.from(
       { length: options.nodes },
-      (_, i) => new RedisNode(this.clock, `redis-${i}`),
+      (_, i) => new RedisNode(this.clock, `redis-${i}`, options),
     );
   }
 

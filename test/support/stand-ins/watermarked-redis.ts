@@ -11,7 +11,6 @@ import { RedisData } from '../simulator/redis-data.ts';
 import { errorLogOf } from './error-log.ts';
 
 export const KEYS = redisKeys('team');
-const RUN_ID_LENGTH = 40;
 
 /** Returns the watermarks of a process, which nothing renews until they are started. */
 export function watermarksOn(
@@ -42,35 +41,29 @@ export function runnerOf(run: ScriptRunner['run']): ScriptRunner {
 /** One node with all slots. */
 export class WatermarkedRedis implements ScriptRunner {
   readonly clock = new VirtualClock(1_700_000_000_000);
-  readonly data = new RedisData(() => this.clock.now());
+  readonly data: RedisData;
   /** The names of the scripts that were called. */
   readonly calls: string[] = [];
   node = 'primary';
   /** Decides whether calls fail before or after they are executed, or stay pending. */
   failure: 'refused' | 'no reply' | 'frozen' | undefined;
-  readonly #hasAof: boolean;
-  #runs = 0;
+  #promotions = 0;
 
   constructor({ hasAof = false } = {}) {
-    this.#hasAof = hasAof;
-    this.restart();
+    this.data = new RedisData(() => this.clock.now(), { hasAof });
   }
 
   /** Starts another run of the server, with all data. */
   restart({ wasReplica = false } = {}): void {
-    this.#runs += 1;
-    this.data.info = [
-      `run_id:${String(this.#runs).padStart(RUN_ID_LENGTH, '0')}`,
-      `aof_enabled:${Number(this.#hasAof)}`,
-      'role:master',
-      `second_repl_offset:${wasReplica ? 1_000 : -1}`,
-    ].join('\r\n');
+    if (wasReplica) this.data.failOver();
+    else this.data.restart();
   }
 
   /** Lets a replica with all data take over, under another name. */
   promoteReplica(): void {
-    this.restart({ wasReplica: true });
-    this.node = `replica-${this.#runs}`;
+    this.data.failOver();
+    this.#promotions += 1;
+    this.node = `replica-${this.#promotions}`;
   }
 
   readonly slotOf = () => 0;

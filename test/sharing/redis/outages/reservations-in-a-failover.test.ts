@@ -98,7 +98,6 @@ class Fleet {
 
   static async start(): Promise<Fleet> {
     const fleet = new Fleet();
-    fleet.data.info = 'run_id:primary';
     for (const { strategy } of [fleet.first, fleet.second]) await strategy.start();
     await fleet.pass(STEP_MS);
     return fleet;
@@ -131,7 +130,7 @@ class Fleet {
   /** Lets a replica take over that has the writes before this time. */
   failOver(replicatedUntil = Number.POSITIVE_INFINITY): void {
     this.data.undoSince(replicatedUntil);
-    this.data.info = 'run_id:replica';
+    this.data.failOver();
     for (const { strategy } of [this.first, this.second]) strategy.watermarks.checkAll();
   }
 
@@ -211,7 +210,7 @@ describe('a proven loss', () => {
     await fleet.pass(STEP_MS);
 
     fleet.first.strategy.watermarks.announceWrite([budget.counter]);
-    fleet.data.info = 'run_id:third';
+    fleet.data.failOver();
     fleet.first.refusedScript = undefined;
 
     assert.equal(await fleet.settledCount(budget), 10);
