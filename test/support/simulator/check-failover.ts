@@ -26,11 +26,21 @@ const TRANSIT_MS = 5;
 const MAX_DOUBT_MS = 10_000;
 /** The part of its limit by which a sliding window is inexact. */
 const INEXACT_PART = 0.03;
-/** The largest part of its requests that a client loses if it is spread at random. */
+/** The largest part of its requests that a substitute denies a client that is spread at random. */
 const SPREAD_DENIED_PART = 0.05;
+/** A restore may date this many units too late, because it keeps small counts exact. */
+const MAX_LATE_UNITS = 2;
+/** Up to this limit, a client at 95% has less room than `MAX_LATE_UNITS`. */
+const MAX_SMALL_LIMIT = 20;
 /** No window of this length ends during a history. */
 const HOUR_MS = 3_600_000;
-const HONEST_CLIENTS = [CLIENTS.oneConnection, CLIENTS.burst, CLIENTS.spread];
+const HONEST_CLIENTS = [
+  CLIENTS.oneConnection,
+  CLIENTS.burst,
+  CLIENTS.spread,
+  CLIENTS.job,
+  CLIENTS.twoBursts,
+];
 
 /** Returns the violated guarantees, one sentence for each. */
 export function checkFailover(history: History, played: PlayedHistory): readonly string[] {
@@ -136,11 +146,18 @@ class Client {
     if (!HONEST_CLIENTS.includes(this.#number)) return undefined;
 
     const denied = this.#requests.filter((request) => !isAllowed(request));
-    const bound = this.#mostFalseDenials(failure);
+    const bySubstitute = denied.filter(({ fallbacks }) => fallbacks.size > 0).length;
+    // A node that continues runs the checks that have timed out, and counts them from then on.
+    const runsLateChecks = failure.do === 'partition' || failure.do === 'redis hangs';
+    const bound = sum([
+      runsLateChecks ? this.#unansweredUnits(failure) : 0,
+      Math.min(bySubstitute, this.#mostDenialsBySubstitute(failure)),
+      this.#mostDenialsByRestore(failure),
+    ]);
     if (denied.length <= bound) return undefined;
 
     const from = denied[0]?.sentAt.toFixed(0);
-    return `denied ${denied.length} times within its limit from ${from} on, published: ${bound}`;
+    return `denied ${denied.length} times within its limit from ${from} on, at most: ${bound}`;
   }
 
   /** Finds a quota that does not count each allowed request once after a failover. */
@@ -162,17 +179,33 @@ class Client {
     return `the counter has ${charged} units after the failover, instead of ${least} to ${most}`;
   }
 
-  #mostFalseDenials(failure: Disturbance): number {
-    // A node that continues runs the checks that have timed out, and counts them from then on.
-    const runsLateChecks = failure.do === 'partition' || failure.do === 'redis hangs';
-    const late = runsLateChecks ? this.#unansweredUnits(failure) : 0;
-    if (this.#number !== CLIENTS.spread || this.#algorithm !== 'sliding-window') return late;
+  /** The substitute of a sliding window only estimates when the earlier requests have arrived. */
+  #mostDenialsBySubstitute({ at: failedAt }: Disturbance): number {
+    const { count, windowMs } = this.#rate;
+    if (!this.#hasShortSlidingWindow()) return 0;
 
-    // An instance dates the requests to other instances too late. After an empty restart, the
-    // restored counter keeps these times, so no bound is published.
-    if (isEmptyRestart(failure)) return Number.POSITIVE_INFINITY;
-    const affected = this.#requests.filter(({ sentAt }) => sentAt >= failure.at);
-    return late + Math.ceil(SPREAD_DENIED_PART * affected.length);
+    if (this.#number === CLIENTS.spread) {
+      const affected = this.#requests.filter(({ sentAt }) => sentAt >= failedAt);
+      return Math.ceil(SPREAD_DENIED_PART * affected.length);
+    }
+    if (this.#number !== CLIENTS.job) return 0;
+
+    // The last batch expires evenly, so a part of it still counts when the next batch arrives.
+    const around = sumOfCosts(this.#sentBetween(failedAt - windowMs, failedAt + windowMs));
+    return Math.max(0, around - count);
+  }
+
+  /** A restored counter only denies a client that is spread at random, under a small limit. */
+  #mostDenialsByRestore(failure: Disturbance): number {
+    if (!isEmptyRestart(failure) || !this.#hasShortSlidingWindow()) return 0;
+
+    const lacksRoom = this.#number === CLIENTS.spread && this.#rate.count <= MAX_SMALL_LIMIT;
+    return lacksRoom ? MAX_LATE_UNITS : 0;
+  }
+
+  /** Whether units expire one by one during the history, so that their times matter. */
+  #hasShortSlidingWindow(): boolean {
+    return this.#algorithm === 'sliding-window' && this.#rate.windowMs < HOUR_MS;
   }
 
   /** Each instance can exceed its share by up to one request. */

@@ -1,7 +1,7 @@
 /**
  * Draws histories of a Redis Cluster with three primaries. The counters of all clients are on the
  * first primary. In most histories, only that primary fails. In the others, all nodes are down, or
- * up to five failures of nodes and connections overlap. Three clients stay within their limit, and
+ * up to five failures of nodes and connections overlap. Five clients stay within their limit, and
  * three flood.
  */
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
@@ -41,6 +41,12 @@ const AFTERMATH_MS = 3_000 + SHORT_WINDOW_MS;
 const LAST_READS_MS = 4_000;
 /** The part of its limit that an honest client uses. */
 const HONEST_LOAD = 0.95;
+/** The part of its limit that a job sends in one batch. */
+const BATCH_LOAD = 0.7;
+/** The part of its limit that a job sends between two batches. */
+const BACKGROUND_LOAD = 0.15;
+/** The part of its limit in each of two bursts, which would exceed the limit in one window. */
+const BURST_LOAD = 0.6;
 /** What a request reserves if its real units are only known at its end. */
 const RESERVED_UNITS = 3;
 
@@ -67,6 +73,10 @@ export const CLIENTS = {
   oneConnectionFlood: clientOnFirstNode(4),
   /** Sends each wave of its flood to another instance, which does not know its count. */
   movingFlood: clientOnFirstNode(5),
+  /** Sends a batch to one instance in each window, and single requests to random instances. */
+  job: clientOnFirstNode(6),
+  /** Sends a burst that expires just before the first failure, and a burst after the last. */
+  twoBursts: clientOnFirstNode(7),
 } as const;
 
 /** Draws a history. Returns undefined if the options ask for particular limits or failures. */
@@ -91,6 +101,8 @@ export function drawFailover(seed: number, options: DrawOptions = {}): History |
     ...drawFlood(dice, setting, CLIENTS.spreadFlood, (_wave, request) => request % instances),
     ...drawFlood(dice, setting, CLIENTS.oneConnectionFlood, () => home),
     ...drawFlood(dice, setting, CLIENTS.movingFlood, (wave) => wave % instances),
+    ...drawJob(dice, setting),
+    ...drawTwoBursts(dice, setting),
   ];
 
   const lastRead = { at: endsAt + LAST_READS_MS, on: 0, limit: 'a' };
@@ -186,14 +198,15 @@ function drawOverlappingFailures(
   return failures;
 }
 
-/** If a window outlasts the history, the client uses 95% of the whole quota within the history. */
+/** If a window outlasts the history, the client uses its part of the whole quota within it. */
 function drawSteadyRequests(
   { count, windowMs, endsAt }: Setting,
   client: number,
   nextInstance: () => number,
+  load = HONEST_LOAD,
 ): readonly RequestEvent[] {
   const durationMs = endsAt - START_MS;
-  const gapMs = Math.min(windowMs, durationMs) / Math.floor(HONEST_LOAD * count);
+  const gapMs = Math.min(windowMs, durationMs) / Math.floor(load * count);
   return Array.from({ length: Math.floor(durationMs / gapMs) }, (_, i) => {
     return { at: Math.round(START_MS + i * gapMs), do: 'request', on: nextInstance(), client };
   });
@@ -212,6 +225,46 @@ function drawBurst({ between, pick }: Dice, setting: Setting): readonly RequestE
   return Array.from({ length }, (_, i) => {
     return { at: from + i * gapMs, do: 'request', on, client: CLIENTS.burst, ...refund };
   });
+}
+
+/** If a window outlasts the history, the job sends only one batch. */
+function drawJob({ between }: Dice, setting: Setting): readonly RequestEvent[] {
+  const { instances, count, windowMs, endsAt } = setting;
+  const anyInstance = (): number => between(0, instances - 1);
+  const requests = [...drawSteadyRequests(setting, CLIENTS.job, anyInstance, BACKGROUND_LOAD)];
+
+  const on = anyInstance();
+  // A batch has left the window before the next batch begins.
+  const periodMs = 1.05 * windowMs;
+  for (let at = START_MS + between(0, SHORT_WINDOW_MS); at < endsAt; at += periodMs) {
+    requests.push(...batchOf({ at, do: 'request', on, client: CLIENTS.job }, BATCH_LOAD * count));
+  }
+  return requests;
+}
+
+/**
+ * Two other instances each get a request just before the first burst expires. They learn of its
+ * units only then, and would keep them for another window if they restored the counter.
+ */
+function drawTwoBursts({ between }: Dice, setting: Setting): readonly RequestEvent[] {
+  const { instances, count, windowMs, failures } = setting;
+  if (windowMs > SHORT_WINDOW_MS) return [];
+
+  const failsAt = Math.min(...failures.map(({ at }) => at));
+  const secondAt = Math.max(...failures.map(endOf)) + between(0, 4_000);
+  const on = between(0, instances - 1);
+  const request = { do: 'request', on, client: CLIENTS.twoBursts } as const;
+  return [
+    ...batchOf({ ...request, at: failsAt - windowMs - 250 }, BURST_LOAD * count),
+    { ...request, at: failsAt - 300, on: (on + 1) % instances },
+    { ...request, at: failsAt - 100, on: (on + 2) % instances },
+    ...batchOf({ ...request, at: secondAt }, BURST_LOAD * count),
+  ];
+}
+
+/** Repeats a request once per millisecond. */
+function batchOf(first: RequestEvent, count: number): readonly RequestEvent[] {
+  return Array.from({ length: Math.floor(count) }, (_, i) => ({ ...first, at: first.at + i }));
 }
 
 /** Draws waves of requests before, in and after each failure. Most waves exceed the limit. */
