@@ -137,11 +137,6 @@ export function checkBounds(history: History, played: PlayedHistory): readonly s
   return [...violationsOfCounters(history, played, failuresOf(history), 'bounds')];
 }
 
-/** Returns whether a failure of the history may lose charges, which instances then restore. */
-export function mayLoseCharges(history: History): boolean {
-  return failuresOf(history).some(({ isLoss }) => isLoss);
-}
-
 /** Returns the times at which an instance crashes that may be the leader of a key. */
 function leaderCrashesOf({ peers, events }: History): readonly number[] {
   if (peers === undefined) return [];

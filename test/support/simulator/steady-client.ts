@@ -4,7 +4,7 @@
  * over. The exceptions are those of docs/concepts/guarantees.md.
  */
 import type { LimitConfig } from '../../../src/config/config.ts';
-import { endOfWindow, mayLoseCharges } from './check-history.ts';
+import { endOfWindow } from './check-history.ts';
 import { HEALING_MS } from './draw-fleet.ts';
 import type { Disturbance, History, HistoryEvent, RequestEvent } from './history.ts';
 import { configOfHistory, TIMEOUT_MS } from './history.ts';
@@ -90,7 +90,7 @@ export function checkSteadyClient(history: History, played: PlayedHistory): read
     if (limit.algorithm === 'concurrency') continue;
 
     const healedAt = limit.sharing === 'leader' ? healedAtOf(history) : 0;
-    const from = Math.max(calmAt + overcountedMsOf(limit, history), healedAt);
+    const from = Math.max(calmAt, healedAt);
     const allDenials = requests.filter(({ sentAt, decision }) => {
       if (decision === undefined || sentAt < from) return false;
       return decision.denied.includes(limit.name) || decision.shadowDenied.includes(limit.name);
@@ -105,15 +105,6 @@ export function checkSteadyClient(history: History, played: PlayedHistory): read
     );
   }
   return violations;
-}
-
-/**
- * Returns for how long after the recovery a counter may be too high. An instance restores lost
- * units with the time at which it has learned of them, so they leave a sliding window late.
- */
-function overcountedMsOf({ algorithm, rates }: LimitConfig, history: History): number {
-  if (algorithm !== 'sliding-window' || !mayLoseCharges(history)) return 0;
-  return Math.max(...rates.map(({ windowMs }) => windowMs));
 }
 
 /**
