@@ -28,10 +28,6 @@ const MAX_DOUBT_MS = 10_000;
 const INEXACT_PART = 0.03;
 /** The largest part of its requests that a substitute denies a client that is spread at random. */
 const SPREAD_DENIED_PART = 0.05;
-/** A restore may date this many units too late, because it keeps small counts exact. */
-const MAX_LATE_UNITS = 2;
-/** Up to this limit, a client at 95% has less room than `MAX_LATE_UNITS`. */
-const MAX_SMALL_LIMIT = 20;
 /** No window of this length ends during a history. */
 const HOUR_MS = 3_600_000;
 const HONEST_CLIENTS = [
@@ -152,7 +148,6 @@ class Client {
     const bound = sum([
       runsLateChecks ? this.#unansweredUnits(failure) : 0,
       Math.min(bySubstitute, this.#mostDenialsBySubstitute(failure)),
-      this.#mostDenialsByRestore(failure),
     ]);
     if (denied.length <= bound) return undefined;
 
@@ -193,14 +188,6 @@ class Client {
     // The last batch expires evenly, so a part of it still counts when the next batch arrives.
     const around = sumOfCosts(this.#sentBetween(failedAt - windowMs, failedAt + windowMs));
     return Math.max(0, around - count);
-  }
-
-  /** A restored counter only denies a client that is spread at random, under a small limit. */
-  #mostDenialsByRestore(failure: Disturbance): number {
-    if (!isEmptyRestart(failure) || !this.#hasShortSlidingWindow()) return 0;
-
-    const lacksRoom = this.#number === CLIENTS.spread && this.#rate.count <= MAX_SMALL_LIMIT;
-    return lacksRoom ? MAX_LATE_UNITS : 0;
   }
 
   /** Whether units expire one by one during the history, so that their times matter. */

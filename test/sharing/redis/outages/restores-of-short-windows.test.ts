@@ -72,6 +72,17 @@ describe('a client within a limit of 100/30s', () => {
   });
 });
 
+describe('a client that uses three instances in turn, with 9 requests of 10/30s,', () => {
+  it('is served after Redis has lost its data', async () => {
+    const cluster = await VirtualCluster.start();
+    const client = cluster.client(sliding(10, 30_000));
+    await cluster.send(8, cluster.all, client, 3_340);
+    await cluster.send(1, [2], client);
+    await flush(cluster);
+    assert.equal(await cluster.send(12, cluster.all, client, 3_340), 12);
+  });
+});
+
 describe('after a loss of data, a restore brings back', () => {
   it('all units of a full counter', async () => {
     const cluster = await VirtualCluster.start();
