@@ -22,7 +22,8 @@ const BILLING_MS = 500;
  * balancer may be sending a request on one of them, and closing it would cause a 502 (HAProxy issue
  * 1506).
  *
- * Requests whose clients have left are awaited too, because their usage belongs on an invoice.
+ * LLM calls whose clients have left are awaited too, because their usage belongs on an invoice.
+ * Other abandoned calls end with the last connection.
  *
  * @returns whether all clients got their responses within `timeoutMs`; the others are aborted
  */
@@ -38,6 +39,7 @@ export async function shutDown(
   await poll(clock, timeoutMs, (waitedMs) => {
     // Timers run before input is read. After a stall, a connection with a request still looks idle.
     if (waitedMs >= graceMs) clock.endOfIteration(() => closeIdle(connections));
+    if (connections.size === 0) active.each((exchange) => exchange.stopAwaitingHeader());
     return connections.size === 0 && active.size === 0;
   });
 

@@ -33,7 +33,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   'jwt.otherIssuers.<name>.jwks': 'docs/reference/keys.md#several-issuers',
   'upstreams.<name>.weights': 'docs/reference/http.md#upstreams',
   'upstreams.<name>.sticky': 'docs/reference/keys.md',
-  'upstreams.<name>.usageTimeout': 'docs/reference/costs.md#clients-that-leave-early',
+  'upstreams.<name>.abandonTimeout': 'docs/concepts/waiting.md#clients-that-give-up',
   'upstreams.<name>.maxConnectionsPerClient': 'docs/reference/http.md#upstreams',
   'upstreams.<name>.retries': 'docs/reference/http.md#upstreams',
   'upstreams.<name>.ejectAfter': 'docs/reference/http.md#upstreams',

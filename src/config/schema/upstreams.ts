@@ -3,8 +3,13 @@
 import { duration, flag, integer, list, section, size, value, word } from '../setting.ts';
 import { tlsFiles } from './tls.ts';
 
+/** The default of `abandonTimeout`, which the library shares. */
+export const DEFAULT_ABANDON_TIMEOUT = '2s';
+
+const unknownKeyHints = { usageTimeout: 'did you mean "abandonTimeout"?' };
+
 /** One entry of `upstreams`. */
-export const upstreamSettings = section({}, 'A service behind Sluice.', {
+export const upstreamSettings = section({ unknownKeyHints }, 'A service behind Sluice.', {
   servers: list(
     value('server', {}, 'http://host:port, https://host:port or unix:/path'),
     { examples: [['http://10.0.0.1:3000', 'http://10.0.0.2:3000']] },
@@ -43,10 +48,11 @@ export const upstreamSettings = section({}, 'A service behind Sluice.', {
     'How long a server may pause while it sends the response body. After a longer pause, ' +
       'Sluice aborts the response.',
   ),
-  usageTimeout: duration(
-    { min: 0, default: '2s' },
-    'If a client disconnects during an LLM call, Sluice keeps reading the response for up to ' +
-      'this long, to learn how many tokens the call used. `0` cancels the call immediately.',
+  abandonTimeout: duration(
+    { min: 0, default: DEFAULT_ABANDON_TIMEOUT },
+    'How long a request goes on after its client has disconnected, if a limit needs the ' +
+      'response: to count the request as in progress, or to learn its status or cost. `0` ' +
+      'cancels the request immediately, so use it only for upstreams without such limits.',
   ),
   maxConnections: integer(
     { min: 1, unset: '1024, plus streams', examples: [100] },

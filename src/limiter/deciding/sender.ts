@@ -1,5 +1,7 @@
-/** Attributes the time of an upstream to the keys of a request. No decision depends on it. */
+/** What the limits know about an allowed request while its upstream works on it. */
+import type { Policy } from '../../algorithms/policy.ts';
 import type { KeyObserver } from '../../base/vocabulary/observers.ts';
+import type { KeyGranularity } from '../../sharing/strategy.ts';
 
 /** The key that one limit has found in a request. */
 interface SenderKey {
@@ -7,12 +9,24 @@ interface SenderKey {
   readonly keyId: string;
 }
 
+/** What one limit demands of a request. These are the fields of a `Demand` that are still read. */
+export interface SenderDemand extends SenderKey {
+  readonly limit: SenderKey['limit'] & {
+    readonly shadow: boolean;
+    readonly waitMs: number;
+    granularityOf(key: string): KeyGranularity;
+  };
+  readonly key: string;
+  readonly rates: readonly { readonly policy: Policy }[];
+  readonly billedBy: 'evaluation' | 'meter' | 'nobody';
+}
+
 /**
  * The sender of an allowed request, as the keys of its limits know it. An evaluation has this
  * shape, so a request needs no additional object.
  */
 export interface Sender {
-  readonly limits: readonly { readonly demand: SenderKey }[];
+  readonly limits: readonly { readonly demand: SenderDemand }[];
   readonly context: { readonly top: KeyObserver | undefined };
 }
 

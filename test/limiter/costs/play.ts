@@ -54,7 +54,7 @@ const TIMEOUTS = {
   // round keeps busy, and a call that times out before it is sent has nothing to charge.
   'header-timeout': { timeout: '1s' },
   'body-timeout': { bodyTimeout: '100ms' },
-  'disconnect-without-usage': { usageTimeout: '2s' },
+  'disconnect-without-usage': { abandonTimeout: '2s' },
 } as const satisfies Partial<Record<Ending, object>>;
 
 /**
@@ -111,7 +111,7 @@ function configOf(limit: object, provider: Provider, redis: Redis): object {
   return {
     redis: { url: redis.url, timeout: PATIENCE, keyPrefix: randomUUID() },
     upstreams: {
-      patient: { servers, usageTimeout: PATIENCE },
+      patient: { servers, abandonTimeout: PATIENCE },
       ...Object.fromEntries(timeouts.map(([name, timeout]) => [name, { servers, ...timeout }])),
     },
     routes: [

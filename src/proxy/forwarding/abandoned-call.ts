@@ -1,9 +1,13 @@
 /**
- * Keeps reading a response after its client has left, until the response reports the tokens used.
+ * Continues a call to an upstream after its client has left, for as long as a limit needs it.
+ *
+ * Most applications keep working when their connection closes. If a request ended with its client,
+ * clients that give up after 1 s of 4 s of work would get 16 requests past a `concurrency` limit of
+ * 4, and a limit would never learn the status or the cost. So the call goes on until the response
+ * header. It is not half-closed, because Go's server would answer with a 200.
  *
  * LLM APIs report the usage at the end of a response, and it includes tokens that never pass the
- * proxy, such as hidden reasoning. If the request were canceled with its client, a client that
- * disconnects after the last word would pay less than a client that stays.
+ * proxy, such as hidden reasoning. Such a call goes on until its usage is known.
  */
 import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
@@ -16,28 +20,30 @@ import type { UpstreamCall, UpstreamHandler } from '../../http/upstream-client.t
 import type { Meter } from '../../limiter/deciding/request-decision.ts';
 import type { Downstream } from '../downstream.ts';
 
-/** What all waits of a gateway share. */
-export interface UsageWaitContext {
+/** What all abandoned calls of a gateway share. */
+export interface AbandonedCallContext {
   readonly clock: Clock;
   readonly errors: ErrorLog;
-  /** The waits in progress. Each wait adds and removes itself. */
-  readonly usageWaits: Set<UsageWait>;
+  /** The calls that go on. Each call adds and removes itself. */
+  readonly abandonedCalls: Set<AbandonedCall>;
 }
 
 /**
  * Takes over a call to an upstream, shows its response to the meter, and discards it.
  *
- * The wait ends when the usage is final, the response ends or fails, or the time is up. Until then,
- * the request counts as running: against the client's share of the connections to the upstream,
- * against `concurrency` limits, and toward the memory of connections. The units that were reserved
- * for it stay charged. Nothing is retried, and nothing counts against the health of the server,
- * because a client chooses when a wait begins.
+ * The wait ends when the limits have what they need, the response ends or fails, or the time is up.
+ * Until then, the request counts as running: against the client's share of the connections to the
+ * upstream, against `concurrency` limits, and toward the memory of connections. The units that were
+ * reserved for it stay charged. Nothing is retried, and nothing counts against the health of the
+ * server, because a client chooses when a wait begins.
  */
-export class UsageWait implements UpstreamHandler, Guard {
+export class AbandonedCall implements UpstreamHandler, Guard {
   readonly #downstream: Downstream;
-  readonly #context: UsageWaitContext;
+  readonly #context: AbandonedCallContext;
   readonly #call: UpstreamCall;
-  readonly #meter: Meter;
+  readonly #meter: Meter | undefined;
+  /** Whether the wait is for the usage of an LLM call, and not only for the response header. */
+  readonly isForUsage: boolean;
   #deadline: Timer | undefined = undefined;
   #onOver: (() => void) | undefined = undefined;
   /**
@@ -45,15 +51,24 @@ export class UsageWait implements UpstreamHandler, Guard {
    * are for a client that stays.
    */
   hasFailed = false;
-  /** Invoices depend on the wait, so it is evicted only after the connections of its client. */
-  readonly isEvictedLastOfClient = true;
 
   /** Prepares the wait, which `start` begins. */
-  constructor(downstream: Downstream, context: UsageWaitContext, call: UpstreamCall, meter: Meter) {
+  constructor(
+    downstream: Downstream,
+    context: AbandonedCallContext,
+    call: UpstreamCall,
+    meter: Meter | undefined,
+  ) {
     this.#downstream = downstream;
     this.#context = context;
     this.#call = call;
     this.#meter = meter;
+    this.isForUsage = meter?.awaitsUsage === true;
+  }
+
+  /** Invoices depend on the usage, so its wait is evicted only after the client's connections. */
+  get isEvictedLastOfClient(): boolean {
+    return this.isForUsage;
   }
 
   /** The address of the connection that the client has left. */
@@ -73,7 +88,7 @@ export class UsageWait implements UpstreamHandler, Guard {
 
   /** Reads on for at most `timeoutMs`. Data of the server does not extend this time. */
   start(timeoutMs: number): void {
-    this.#context.usageWaits.add(this);
+    this.#context.abandonedCalls.add(this);
     this.#deadline = this.#context.clock.after(timeoutMs, () => this.end());
     this.#call.handOver(this);
     // A client that did not read has paused the response.
@@ -82,13 +97,13 @@ export class UsageWait implements UpstreamHandler, Guard {
 
   /** Calls `onOver` when the wait has ended, or at once if it has ended already. */
   whenOver(onOver: () => void): void {
-    if (this.#context.usageWaits.has(this)) this.#onOver = onOver;
+    if (this.#context.abandonedCalls.has(this)) this.#onOver = onOver;
     else onOver();
   }
 
   /** Ends the wait, and cancels the call if it is still running. */
   end(): void {
-    if (!this.#context.usageWaits.delete(this)) return;
+    if (!this.#context.abandonedCalls.delete(this)) return;
 
     this.#deadline?.cancel();
     this.#call.abort();
@@ -97,7 +112,7 @@ export class UsageWait implements UpstreamHandler, Guard {
 
   /** Ends the wait, because of a bug. The request is settled with the usage so far. */
   onBug(error: unknown): void {
-    this.#context.errors.report('usage wait', error);
+    this.#context.errors.report('abandoned call', error);
     this.end();
   }
 
@@ -106,7 +121,7 @@ export class UsageWait implements UpstreamHandler, Guard {
    * method is also called periodically.
    */
   endIfFinal(): void {
-    if (!this.#meter.awaitsUsage) this.end();
+    if (this.isForUsage && this.#meter?.awaitsUsage === false) this.end();
   }
 
   /** Ends the wait, because connections use too much memory. */
@@ -115,11 +130,12 @@ export class UsageWait implements UpstreamHandler, Guard {
   }
 
   onHead(status: number, fields: readonly string[]): void {
-    runGuarded(this, () => this.#meter.begin(status, fields));
+    runGuarded(this, () => this.#meter?.begin(status, fields));
+    if (!this.isForUsage) this.end();
   }
 
   onData(chunk: Buffer): void {
-    runGuarded(this, () => this.#meter.data(chunk));
+    runGuarded(this, () => this.#meter?.data(chunk));
   }
 
   /**
@@ -131,7 +147,7 @@ export class UsageWait implements UpstreamHandler, Guard {
   }
 
   onEnd(): void {
-    runGuarded(this, () => this.#meter.end());
+    runGuarded(this, () => this.#meter?.end());
     this.end();
   }
 

@@ -91,7 +91,7 @@ async function start(t: TestContext, options: Options = {}) {
   const limits = { tokens, ...options.limits };
   const app = await startInProcess({
     log: { access: 1 },
-    upstreams: { llm: { servers: [origin], usageTimeout: '10m', ...options.upstream } },
+    upstreams: { llm: { servers: [origin], abandonTimeout: '10m', ...options.upstream } },
     routes: [{ upstream: 'llm', limits: Object.keys(limits) }],
     limits,
     ...options.config,
@@ -164,7 +164,7 @@ async function startWaiting(t: TestContext, options: ProxyOptions) {
   t.after(() => upstream.close());
   const running = await startProxyOnly(t, {
     servers: [upstream.url],
-    upstream: { usageTimeoutMs: 600_000 },
+    upstream: { abandonTimeoutMs: 600_000 },
     limits: limitSet(() => ({ ...UNLIMITED, charges: { meter, settle: () => {} } })),
     ...options,
   });
@@ -337,15 +337,15 @@ describe('a client that leaves', () => {
 });
 
 describe('the call is canceled', () => {
-  it('after usageTimeout, although the server keeps sending', async (t) => {
-    const setup = await start(t, { upstream: { usageTimeout: '200ms' } });
+  it('after abandonTimeout, although the server keeps sending', async (t) => {
+    const setup = await start(t, { upstream: { abandonTimeout: '200ms' } });
     const { call, body } = await leaveStream(setup);
     await eventually('the call is canceled', () => call.isClosed || !body.write(WORD));
     await setup.logged();
   });
 
   const cases: Record<string, Options> = {
-    'with usageTimeout: 0': { upstream: { usageTimeout: 0 } },
+    'with abandonTimeout: 0': { upstream: { abandonTimeout: 0 } },
     'for a shadow limit': { tokens: { mode: 'shadow' } },
     'for other costs': { tokens: { cost: { response: 'body:credits' } } },
     'without costs': { tokens: { cost: 1 } },
