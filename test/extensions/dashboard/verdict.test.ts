@@ -38,6 +38,18 @@ function shop(changes: Partial<Upstream>): Changes {
 
 const SHOP_IS_DOWN = shop({ servers: [DEAD], failedShare: 0.25, lastFailureStreak: 20 });
 
+/** Too few requests have reached the upstream to compute a failed share, and all have failed. */
+const SHOP_HANGS = shop({ lastFailureStreak: 8 });
+
+/** Returns a `concurrency` limit on one route, with its denials per second. */
+function capacity(route: string, deniedPerSecond: number): Changes {
+  const counting = { key: ['global'], rates: [], max: 4, algorithm: 'concurrency' as const };
+  const options = { sharing: 'local', mode: 'enforce', onFailure: 'local' } as const;
+  const routes = { routes: [route], routesLeftOut: 0, overrideCount: 0 };
+  const perSecond = { allowedPerSecond: 0.1, deniedPerSecond, shadowDeniedPerSecond: 0 };
+  return { limits: [{ name: 'capacity', ...counting, ...options, ...routes, ...perSecond }] };
+}
+
 function redis(changes: Partial<NonNullable<Snapshot['store']>>): Changes {
   const calls = { callsPerSecond: 1, errorsPerSecond: 0, errors: {}, slow: false, nodes: [] };
   const evictions = { evictionsPerSecond: 0, evictions: 0 };
@@ -135,6 +147,19 @@ const CASES: readonly (readonly [string, Changes, string, ...string[]])[] = [
 
   ['an upstream with rare errors', shop({ failedShare: 0.04, lastFailureStreak: 1 }), 'good'],
   ['an upstream that has just died', SHOP_IS_DOWN, 'bad', 'shop is down'],
+  [
+    'an upstream that hangs behind a limit',
+    { ...SHOP_HANGS, ...capacity('api', 2) },
+    'bad',
+    'shop is failing',
+  ],
+  [
+    'a few failures and a limit that denies nothing',
+    { ...SHOP_HANGS, ...capacity('api', 0) },
+    'good',
+  ],
+  ['a few failures and denials on another route', { ...SHOP_HANGS, ...capacity('web', 2) }, 'good'],
+  ['a quiet upstream behind a limit that denies', { ...shop({}), ...capacity('api', 2) }, 'good'],
   [
     'an idle upstream that fails its health checks',
     shop({ servers: [{ ...DEAD, state: 'unhealthy' }], requestsPerSecond: 0, successStreak: 9 }),

@@ -33,9 +33,8 @@ const SUCCESSES_AFTER_SCATTERED_FAILURES = 100;
 /**
  * Describes the present state of an upstream. The failed share is an average of the last minute, so
  * it is stated only if the upstream is neither down nor has recovered.
- * @param at the time of the snapshot
  */
-export function upstreamProblems(upstream: Upstream, at: string): Problem[] {
+export function upstreamProblems(upstream: Upstream, { at, limits }: SnapshotData): Problem[] {
   const { name, servers, serversLeftOut, failedShare = 0, routes, routesLeftOut } = upstream;
   const failing = failingServers(upstream);
   const cause = likelyCause(upstream, at);
@@ -53,10 +52,23 @@ export function upstreamProblems(upstream: Upstream, at: string): Problem[] {
     return [bad(title, affected, cause)];
   }
   if (failing.length > 0) return [warn(`${some} are failing`, cause)];
+  if (hangsBehindLimit(upstream, limits)) return [bad(`${name} is failing`, affected, cause)];
   if (failedShare < MAX_FAILED) return [];
 
   const streak = `The last ${count(upstream.successStreak)} requests have succeeded`;
   return [warn(`${name} has recovered`, `It ${failed}. ${streak}`)];
+}
+
+/**
+ * Returns whether all recent requests to an upstream have failed, while a limit denies the others.
+ * Requests that hang keep their permits, so too few reach the upstream to compute a failed share.
+ */
+function hangsBehindLimit(upstream: Upstream, limits: SnapshotData['limits']): boolean {
+  const { failedShare, requestsPerSecond, routes } = upstream;
+  if (failedShare !== undefined || requestsPerSecond === 0 || !isDown(upstream)) return false;
+
+  const denying = limits.filter(({ deniedPerSecond }) => deniedPerSecond > 0);
+  return denying.some((limit) => limit.routes.some((route) => routes.includes(route)));
 }
 
 /**

@@ -141,12 +141,12 @@ function proxiesPart({ ready, untrustedProxies }: SnapshotData): Part {
 }
 
 function upstreamsPart(snapshot: SnapshotData): Part {
-  const { upstreams, upstreamsLeftOut, at } = snapshot;
+  const { upstreams, upstreamsLeftOut } = snapshot;
   return {
     ...(upstreams.length > 0 && { name: plural(upstreams.length + upstreamsLeftOut, 'upstream') }),
     problems: [
       ...upstreams.flatMap((upstream) => slownessProblems(upstream, snapshot)),
-      ...upstreams.flatMap((upstream) => upstreamProblems(upstream, at)),
+      ...upstreams.flatMap((upstream) => upstreamProblems(upstream, snapshot)),
     ],
   };
 }
