@@ -87,6 +87,13 @@ export function checkedPause(pause: string | number): number {
   throw new TypeError("pause: must be a number of milliseconds, or a duration such as '30s'");
 }
 
+/** @throws TypeError unless the timeout is a duration, or milliseconds that are not negative */
+export function checkedAbandonTimeout(timeout: string | number): number {
+  const ms = millisecondsOf(timeout);
+  if (ms !== undefined && ms >= 0) return ms;
+  throw new TypeError("abandonTimeout: must be a duration such as '30s', or milliseconds");
+}
+
 function checkedWait(wait: string | number): number {
   const ms = millisecondsOf(wait);
   if (ms !== undefined && ms >= 0 && ms <= MAX_WAIT_MS) return ms;

@@ -10,6 +10,7 @@ import { AddressFiles } from '../base/network/address-files.ts';
 import { GeoIp } from '../base/network/geoip.ts';
 import { TrustedProxies } from '../request/trusted-proxies.ts';
 import { UntrustedProxies } from '../request/untrusted-proxies.ts';
+import { AbandonedRequests } from './abandoned-requests.ts';
 import { expressAdapter } from './adapters/express.ts';
 import { fastifyAdapter } from './adapters/fastify.ts';
 import { fetchAdapter } from './adapters/fetch.ts';
@@ -41,6 +42,7 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
     trustedProxies: new TrustedProxies(addressFiles.proxies, config.clientIpHeader),
     untrustedProxies: new UntrustedProxies(systemClock, logger),
     checked: new WeakMap(),
+    abandoned: new AbandonedRequests(errors),
   };
 
   return {
@@ -49,6 +51,7 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
     pause: limiter.pause,
     reset: limiter.reset,
     async close() {
+      context.abandoned.close();
       await Promise.all([limiter.close(), geoIp.close(), addressFiles.close()]);
     },
     express: expressAdapter(context),

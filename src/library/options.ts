@@ -18,6 +18,8 @@ import { validateConfig } from '../config/load-config.ts';
 import type { Env } from '../config/reading/env-references.ts';
 import { EnvMask } from '../config/reading/env-references.ts';
 import { offsetOf } from '../config/reading/settings-source.ts';
+import { DEFAULT_ABANDON_TIMEOUT } from '../config/schema/upstreams.ts';
+import { checkedAbandonTimeout } from './call-options.ts';
 import { accessOfClient, withClient } from './redis-client.ts';
 import type { LimiterOptions, LimitOptions } from './types/index.d.ts';
 
@@ -31,6 +33,8 @@ export interface LibraryConfig {
    * It is undefined if the limiter counts on its own, in memory.
    */
   readonly shared: string | undefined;
+  /** How long a handler may take to respond after its client has left, if a limit needs that. */
+  readonly abandonTimeoutMs: number;
   readonly logger: Logger;
   readonly errors: ErrorLog;
 }
@@ -95,6 +99,7 @@ function readObject(options: LimiterOptions): LibraryConfig {
     geoip,
     ipv6Prefix,
     headers,
+    abandonTimeout,
     logger = PROCESS_WARNINGS,
     ...common
   } = options;
@@ -120,8 +125,11 @@ function readObject(options: LimiterOptions): LibraryConfig {
   };
   const config = validateOptions(settings);
 
-  if (access === undefined || config.redis?.url === undefined) return complete(config, logger);
-  return complete({ ...config, redis: withClient(config.redis, access, logger) }, logger);
+  if (access === undefined || config.redis?.url === undefined) {
+    return complete(config, logger, abandonTimeout);
+  }
+  const withAccess = { ...config, redis: withClient(config.redis, access, logger) };
+  return complete(withAccess, logger, abandonTimeout);
 }
 
 /**
@@ -244,10 +252,15 @@ function describeError(error: ConfigError, hasSingleLimit: boolean): string {
   return path === '' ? text : `${path.replaceAll('/', '.')}: ${text}`;
 }
 
-function complete(config: Config, logger: Logger): LibraryConfig {
+function complete(
+  config: Config,
+  logger: Logger,
+  abandonTimeout: string | number = DEFAULT_ABANDON_TIMEOUT,
+): LibraryConfig {
+  const abandonTimeoutMs = checkedAbandonTimeout(abandonTimeout);
   const { redis, peers, etcd, limits } = config;
   const shared = redis || peers ? JSON.stringify([redis, peers, etcd]) : undefined;
   // The library has no metrics in which to count bugs.
   const errors = new ErrorLog(systemClock, logger, () => {});
-  return { config, names: [...limits.keys()], shared, logger, errors };
+  return { config, names: [...limits.keys()], shared, abandonTimeoutMs, logger, errors };
 }

@@ -10,6 +10,7 @@ import type { KeySource } from '../config/config.ts';
 import { countsMoney, hasTrustedProxies } from '../config/config.ts';
 import { KEY_SOURCES } from '../config/key-sources.ts';
 import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
+import { needsResponse } from '../limiter/deciding/needs-response.ts';
 import type {
   Charges,
   GivenSender,
@@ -25,7 +26,13 @@ import { dotSegmentProblem, parseTarget } from '../request/request-target.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
 import { forwardedAddress } from '../request/trusted-proxies.ts';
 import type { UntrustedProxies } from '../request/untrusted-proxies.ts';
-import { checkedPlan, checkedPriority, checkOptionNames } from './call-options.ts';
+import type { AbandonedRequests } from './abandoned-requests.ts';
+import {
+  checkedAbandonTimeout,
+  checkedPlan,
+  checkedPriority,
+  checkOptionNames,
+} from './call-options.ts';
 import type { KeyLimiter } from './engine.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
@@ -42,6 +49,7 @@ export interface AdapterContext {
   readonly untrustedProxies: UntrustedProxies;
   /** The limits and keys that each request has passed, because middleware can be mounted twice. */
   readonly checked: WeakMap<object, Set<string>>;
+  readonly abandoned: AbandonedRequests;
 }
 
 /** A request and its future response, as an adapter describes them. */
@@ -53,6 +61,11 @@ export interface AdaptedExchange extends Omit<DescribedRequest, 'peer'> {
    * response, or if the handler has passed the request on.
    */
   readonly ended: Promise<number | undefined>;
+  /**
+   * Is called if `ended` has no status. Returns a function that reads the status with which the
+   * handler responds later, or undefined if the request should end with its client.
+   */
+  followHandler?(): (() => number | undefined) | undefined;
   /** See {@link GivenSender.mayMissStatus}. */
   readonly mayMissStatus?: boolean;
   /** Returns a signal that is aborted when the client leaves. It is created on demand. */
@@ -75,7 +88,15 @@ export const CLIENT_LEFT: Denial = {
 /** A warning is logged if a key function returns no valid key for this many first requests. */
 const KEYLESS_REQUESTS_TO_WARN = 5;
 
-const ADAPTER_OPTIONS = ['key', 'plan', 'clientIp', 'priority', 'limits', 'onDenied'];
+const ADAPTER_OPTIONS = [
+  'key',
+  'plan',
+  'clientIp',
+  'priority',
+  'limits',
+  'abandonTimeout',
+  'onDenied',
+];
 const NO_KEYS: KeyTexts = new Map();
 
 /**
@@ -95,6 +116,7 @@ export class RequestLimiter<R extends object> {
   /** Whether a limit can deny requests, because it is not in shadow mode. */
   readonly #isEnforced: boolean;
   readonly #shadowLimits: readonly string[];
+  readonly #abandonTimeoutMs: number;
   #hasSeenKey = false;
   #keylessRequests = 0;
 
@@ -136,6 +158,8 @@ export class RequestLimiter<R extends object> {
       throw new TypeError(`rate: middleware cannot read the price of an LLM call (${hint})`);
     }
     checkedPriority(options.priority);
+    const { abandonTimeout = context.settings.abandonTimeoutMs } = options;
+    this.#abandonTimeoutMs = checkedAbandonTimeout(abandonTimeout);
 
     // A limit in shadow mode changes no response, so what only it reads need not be valid.
     const enforced = limits.filter(({ mode }) => mode !== 'shadow');
@@ -158,10 +182,13 @@ export class RequestLimiter<R extends object> {
     if (decision === undefined) return CLIENT_LEFT;
 
     const { response, headers, denied, charges } = decision;
-    if (charges !== undefined) {
+    if (decision.kind === 'pass' && charges !== undefined) {
       // The framework is done with the request by then, so a bug would end the application.
       exchange.ended
-        .then((status) => settle(charges, status))
+        .then((status) => {
+          if (status === undefined && needsResponse(decision)) this.#settleLater(charges, exchange);
+          else settle(charges, status);
+        })
         .catch((error: unknown) => this.#context.settings.errors.report('middleware', error));
     }
 
@@ -172,6 +199,18 @@ export class RequestLimiter<R extends object> {
     setHeaders(exchange, fields);
     const retryAfterMs = retryTimeIn(headers);
     return { status, denied, retryAfterMs, headers: { 'Content-Type': contentType }, body };
+  }
+
+  /** Settles a request whose client has left when its handler responds, if that can be seen. */
+  #settleLater(charges: Charges, exchange: AdaptedExchange): void {
+    const timeoutMs = this.#abandonTimeoutMs;
+    const status = timeoutMs > 0 ? exchange.followHandler?.() : undefined;
+    if (status === undefined) {
+      settle(charges, undefined);
+      return;
+    }
+
+    this.#context.abandoned.add({ status, settle: (late) => settle(charges, late) }, timeoutMs);
   }
 
   /** Resolves with undefined if the client has left while its request waited. */

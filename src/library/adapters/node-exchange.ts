@@ -29,6 +29,12 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
     framing: hasUnannouncedBody(request) ? 'chunked' : undefined,
     peer: peerAddressOf(request.socket),
     ended,
+    followHandler() {
+      // Over HTTP/2, a response whose stream is closed ignores what the handler writes.
+      if (!isOrdinary(request) || request.httpVersionMajor === 2) return undefined;
+      // After a disconnect, `end` no longer writes the header.
+      return () => (response.writableEnded ? response.statusCode : statusIfSent());
+    },
     departure() {
       const controller = new AbortController();
       // The default reason is an exception, whose stack would be captured for every request.
@@ -48,6 +54,11 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
       else response.setHeader(name, value);
     },
   };
+}
+
+/** Whether a request has arrived completely, and is not an upgrade, such as to WebSocket. */
+export function isOrdinary({ complete, upgrade }: NodeRequest): boolean {
+  return complete && upgrade !== true;
 }
 
 /**

@@ -280,6 +280,11 @@ export interface LimiterOptions extends LimitOptions {
    * `RateLimit-Policy`.
    */
   readonly headers?: 'draft' | 'legacy' | 'legacy-unix' | 'both' | 'none';
+  /**
+   * How long a request keeps its permits after its client has disconnected, if a limit needs the
+   * response of its handler. A number is in milliseconds. Default: `2s`
+   */
+  readonly abandonTimeout?: Duration | number;
   /** Receives log messages. By default, warnings and errors go to `process.emitWarning`. */
   readonly logger?: Logger;
 }
@@ -390,6 +395,8 @@ export interface AdapterOptions<R> {
    * a configuration file with several limits.
    */
   readonly limits?: readonly string[];
+  /** Replaces the limiter's `abandonTimeout`. It has no effect on `fetch`. */
+  readonly abandonTimeout?: Duration | number;
 }
 
 /** The options for Express and Fastify, whose handlers write to a response `W`. */

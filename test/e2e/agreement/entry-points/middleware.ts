@@ -5,6 +5,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { silentLogger } from '../../../../src/base/logger.ts';
 import { GeoIp } from '../../../../src/base/network/geoip.ts';
+import { AbandonedRequests } from '../../../../src/library/abandoned-requests.ts';
 import type { KeyLimiter } from '../../../../src/library/engine.ts';
 import { RequestLimiter } from '../../../../src/library/request-limiter.ts';
 import { UntrustedProxies } from '../../../../src/request/untrusted-proxies.ts';
@@ -27,6 +28,7 @@ function checkOf({ plane, clock }: TestInstance, names: readonly string[]): Requ
       config,
       names,
       shared: undefined,
+      abandonTimeoutMs: 0,
       logger: silentLogger,
       errors: errorLogOf(silentLogger),
     },
@@ -35,6 +37,7 @@ function checkOf({ plane, clock }: TestInstance, names: readonly string[]): Requ
     trustedProxies: gateway.router.trustedProxies,
     untrustedProxies: new UntrustedProxies(clock, silentLogger),
     checked: new WeakMap(),
+    abandoned: new AbandonedRequests(errorLogOf(silentLogger)),
   });
 }
 

@@ -1,0 +1,196 @@
+/** A handler goes on after its client has left, so the limits that need its response wait for it. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import type { IncomingMessage } from 'node:http';
+import { createServer } from 'node:http';
+import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2';
+import { createRequire } from 'node:module';
+import type { AddressInfo, Server } from 'node:net';
+import type { TestContext } from 'node:test';
+import { describe, it } from 'node:test';
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { createAdaptorServer } from '@hono/node-server';
+import fastify from 'fastify';
+import { Hono } from 'hono';
+import { createLimiter } from '../../src/library/index.ts';
+import type { Limiter, LimiterOptions } from '../../src/library/types/index.d.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
+import { eventually } from '../support/time/eventually.ts';
+
+const express = createRequire(import.meta.url)('express');
+
+interface ExpressResponse {
+  status(code: number): { send(body: string): void };
+}
+
+const KEY = 'a';
+const PERMIT_LIMIT = { algorithm: 'concurrency', max: 1 } as const;
+const ONE_PERMIT = { ...PERMIT_LIMIT, abandonTimeout: '10m' } as const;
+const CAPACITY = { ...ONE_PERMIT, key: 'global' } as const;
+const GUESS_LIMIT = { rate: '1/1h', charge: { status: [401] } } as const;
+const GUESSES = { ...GUESS_LIMIT, abandonTimeout: '10m' } as const;
+
+interface MiddlewareOptions {
+  key(): string;
+  readonly abandonTimeout?: string;
+}
+
+/** Creates a server whose handler responds with the status of `work`. */
+type Serve = (
+  limiter: Limiter,
+  options: MiddlewareOptions,
+  work: () => Promise<number>,
+) => Promise<Server>;
+
+function honoApp(...[limiter, options, work]: Parameters<Serve>): Hono {
+  return new Hono()
+    .use(limiter.hono(options))
+    .all('/', async () => new Response('done', { status: await work() }));
+}
+
+const FRAMEWORKS: Record<string, Serve> = {
+  async Express(limiter, options, work) {
+    const app = express()
+      .use(limiter.express(options))
+      .use(async (_request: IncomingMessage, response: ExpressResponse) => {
+        response.status(await work()).send('done');
+      });
+    return createServer(app);
+  },
+  async Fastify(limiter, options, work) {
+    const app = fastify()
+      .addHook('onRequest', limiter.fastify(options))
+      .get('/', async (_request, reply) => {
+        reply.code(await work());
+        return 'done';
+      });
+    await app.ready();
+    return app.server;
+  },
+  Hono: async (...parts) => createAdaptorServer(honoApp(...parts)),
+};
+
+/** Returns whether the key has a permit or a unit left, without using it. */
+async function hasRoom(limiter: Limiter): Promise<boolean> {
+  const call = await limiter.reserve(KEY);
+  call.settle(0);
+  return call.allowed;
+}
+
+/** Starts a server, whose handler waits until the test calls `respond`. */
+async function start(t: TestContext, serve: Serve, limit: LimiterOptions, more = {}) {
+  const limiter = createLimiter(limit);
+  let hasStarted = false;
+  const status = Promise.withResolvers<number>();
+  const server = await serve(limiter, { key: () => KEY, ...more }, () => {
+    hasStarted = true;
+    return status.promise;
+  });
+  t.after(() => {
+    status.resolve(200);
+    server.close();
+    return limiter.close();
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = server.address() as AddressInfo;
+  const started = () => eventually('the handler has started', () => hasStarted);
+  return { limiter, server, port, started, respond: status.resolve };
+}
+
+/** Lets a client leave while the handler works, and waits until the middleware has noticed. */
+async function abandon(t: TestContext, serve: Serve, limit: LimiterOptions, more = {}) {
+  const site = await start(t, serve, limit, more);
+  const connected = once(site.server, 'connection');
+  const client = await RawClient.open(t, site.port);
+  client.send('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
+  const [socket] = await connected;
+  await site.started();
+
+  client.socket.destroy();
+  await once(socket, 'close');
+  await nextIteration();
+  return site;
+}
+
+for (const [name, serve] of Object.entries(FRAMEWORKS)) {
+  describe(`in ${name}, a request whose client has left`, () => {
+    it('keeps a shared permit until its handler responds', async (t) => {
+      const { limiter, respond } = await abandon(t, serve, CAPACITY);
+      assert.equal(await hasRoom(limiter), false);
+
+      respond(200);
+      await eventually('the permit is free', () => hasRoom(limiter));
+    });
+
+    it("releases its client's own permit immediately", async (t) => {
+      const { limiter } = await abandon(t, serve, ONE_PERMIT);
+      assert.equal(await hasRoom(limiter), true);
+    });
+
+    it('releases a shared permit immediately with abandonTimeout: 0', async (t) => {
+      const { limiter } = await abandon(t, serve, { ...CAPACITY, abandonTimeout: 0 });
+      assert.equal(await hasRoom(limiter), true);
+    });
+
+    it("releases a shared permit after the middleware's abandonTimeout", async (t) => {
+      const { limiter } = await abandon(t, serve, CAPACITY, { abandonTimeout: '100ms' });
+      await eventually('the permit is free', () => hasRoom(limiter));
+    });
+
+    it('is refunded if its password was right', async (t) => {
+      const { limiter, respond } = await abandon(t, serve, GUESSES);
+      assert.equal(await hasRoom(limiter), false);
+
+      respond(200);
+      await eventually('the guess is refunded', () => hasRoom(limiter));
+    });
+
+    for (const status of [401, 500]) {
+      it(`stays charged if its handler responds with ${status}`, async (t) => {
+        const limits = { guesses: GUESS_LIMIT, own: PERMIT_LIMIT };
+        const keys = { guesses: KEY, own: KEY };
+        const options = { key: () => keys, abandonTimeout: '10m' };
+        const { limiter, respond } = await abandon(t, serve, { limits }, options);
+        respond(status);
+
+        await eventually('only the guess is missing', async () => {
+          const { denied } = await limiter.reserve(keys);
+          return denied.join() === 'guesses';
+        });
+      });
+    }
+  });
+}
+
+it('Hono waits for its handler over HTTP/2, too', async (t) => {
+  const serve: Serve = async (...parts) =>
+    createAdaptorServer({ fetch: honoApp(...parts).fetch, createServer: createHttp2Server });
+  const { limiter, server, port, started, respond } = await start(t, serve, CAPACITY);
+  const session = connectHttp2(`http://127.0.0.1:${port}`);
+  t.after(() => session.destroy());
+  const received = once(server, 'stream');
+  const stream = session.request();
+  const [serverStream] = await received;
+  await started();
+
+  stream.destroy();
+  await once(serverStream, 'close');
+  await nextIteration();
+  assert.equal(await hasRoom(limiter), false);
+
+  respond(200);
+  await eventually('the permit is free', () => hasRoom(limiter));
+});
+
+it('closing the limiter settles the requests whose clients have left', async (t) => {
+  const { limiter } = await abandon(t, FRAMEWORKS['Express'] ?? assert.fail(), CAPACITY);
+  t.mock.method(process, 'emitWarning', () => {});
+  await limiter.close();
+  assert.equal(await hasRoom(limiter), true);
+});
+
+it('an invalid abandonTimeout is an error', () => {
+  const message = /^abandonTimeout: must be a duration/;
+  assert.throws(() => createLimiter({ rate: '1/1m', abandonTimeout: 'long' }), { message });
+  assert.throws(() => createLimiter({ rate: '1/1m' }).express({ abandonTimeout: -1 }), { message });
+});
