@@ -7,8 +7,12 @@ upstreams:
     servers: [http://127.0.0.1:3000]
     # A report can take a long time to send its first byte.
     timeout: 2m
+    # The application keeps working if a client gives up, so the report keeps its permits.
+    abandonTimeout: 30s
   api:
     servers: [http://127.0.0.1:3001]
+    # A client that gives up still pays the cost that the API reports.
+    abandonTimeout: 30s
 
 routes:
   - name: reports

@@ -230,7 +230,7 @@ describe("the team's total", () => {
   it('includes the reported cost of a call whose client has left', async () => {
     const file = readFinalFile(GUIDE);
     await using team = await startTeam(file);
-    await using withDefault = await startTeam(file.replace(/usageTimeout: .*/, ''));
+    await using withDefault = await startTeam(file.replace(/abandonTimeout: .*/, ''));
 
     const stream = await abandonStream(team);
     // The answer takes longer than Sluice waits by default.

@@ -51,25 +51,17 @@ interface File {
   readonly limits: object;
 }
 
-/** Adds the form and Basic authentication to the file of an API, as "Protect a login" describes. */
+/** Adds the form to the file of an API, as "Protect a login" describes. */
 function withLogin(api: File): File {
   const login: File = parse(readFinalFile(GUIDES.login));
   const [form = assert.fail(), pages] = login.routes;
   const [, match = ''] = /`(match: .+?)`/.exec(readPage(GUIDES.login).text) ?? assert.fail();
-  const basic: File = parse(
-    readRecipe('If you use HTTP Basic authentication', GUIDES.login, 'yaml partial'),
-  );
-  const withBasic = {
-    ...pages,
-    match: { path: '/dav/*' },
-    limits: ['per-address', ...Object.keys(basic.limits)],
-  };
 
   return {
     ...api,
     upstreams: { ...login.upstreams, ...api.upstreams },
-    routes: [form, { ...pages, ...parse(match) }, withBasic, ...api.routes],
-    limits: { ...login.limits, ...basic.limits, ...api.limits },
+    routes: [form, { ...pages, ...parse(match) }, ...api.routes],
+    limits: { ...login.limits, ...api.limits },
   };
 }
 

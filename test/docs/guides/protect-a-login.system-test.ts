@@ -12,7 +12,6 @@ import { typeCommand } from '../../support/docs/shell.ts';
 import { startInProcess, startInProcessWithForwardAuth } from '../../support/instances/app.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
-import { PATIENCE } from '../../support/time/patience.ts';
 
 const ATTACKER = '192.0.2.1';
 const NEIGHBOR = '192.0.2.2';
@@ -321,118 +320,6 @@ describe(UNLOCK, () => {
       assert.equal(await site.logIn('ada', 'right'), 429);
     });
   }
-});
-
-describe('Basic authentication', () => {
-  const recipe = readRecipe('If you use HTTP Basic authentication', GUIDES.login, 'yaml partial');
-  const RIGHT = `Basic ${btoa('ada:right')}`;
-  const WRONG = `Basic ${btoa('ada:wrong')}`;
-
-  /** Returns a file with the guide's limit and `per-address` on its only route. */
-  function configFor(upstream: string, wait: string): object {
-    const { limits } = parse(recipe.replace('wait: 10s', `wait: ${wait}`));
-    const perAddress = parse(readFinalFile(GUIDES.login)).limits['per-address'];
-    return {
-      trustedProxies: ['127.0.0.1'],
-      upstreams: { app: { servers: [upstream] } },
-      routes: [{ upstream: 'app', limits: ['per-address', ...Object.keys(limits)] }],
-      limits: { 'per-address': perAddress, ...limits },
-    };
-  }
-
-  /** Starts an application that holds the requests for `/slow` until `release` is called. */
-  async function startBasicSite(wait: string = PATIENCE) {
-    await using stack = new AsyncDisposableStack();
-    const released = Promise.withResolvers<void>();
-    const application = stack.use(
-      await startUpstream(async ({ url, headers }, response) => {
-        if (url === '/slow') await released.promise;
-        response.writeHead(headers.authorization === RIGHT ? 200 : 401).end();
-      }),
-    );
-    const app = stack.use(await startInProcess(configFor(application.url, wait)));
-    stack.defer(released.resolve);
-
-    const get = async (authorization?: string, path = '/', address = ATTACKER): Promise<number> => {
-      const headers = { 'X-Forwarded-For': address, ...(authorization && { authorization }) };
-      return (await request({ port: app.port, path, headers })).status;
-    };
-    const owned = stack.move();
-    return {
-      application,
-      get,
-      release: released.resolve,
-      [Symbol.asyncDispose]: () => owned.disposeAsync(),
-    };
-  }
-
-  it('serves 30 parallel requests with the right password', async () => {
-    await using site = await startBasicSite();
-
-    const statuses = Promise.all(Array.from({ length: 30 }, () => site.get(RIGHT, '/slow')));
-    await eventually('five requests are in progress', () => site.application.requests >= 5);
-    // This round trip gives the other requests time to arrive.
-    assert.equal(await site.get(RIGHT, '/', NEIGHBOR), 200);
-    site.release();
-
-    assert.deepEqual(await statuses, Array(30).fill(200));
-  });
-
-  it('runs five requests of an address at a time, and denies one that waits too long', async () => {
-    await using site = await startBasicSite('100ms');
-    const statuses = Promise.all(Array.from({ length: 5 }, () => site.get(RIGHT, '/slow')));
-    await eventually('five requests are in progress', () => site.application.requests === 5);
-
-    assert.equal(await site.get(RIGHT), 429);
-
-    site.release();
-    assert.deepEqual(await statuses, Array(5).fill(200));
-  });
-
-  it('forwards 5 of 100 parallel guesses, and then locks out only that address', async () => {
-    await using site = await startBasicSite();
-
-    const statuses = await Promise.all(Array.from({ length: 100 }, () => site.get(WRONG)));
-
-    assert.deepEqual(statuses.toSorted(), [...Array(5).fill(401), ...Array(95).fill(429)]);
-    assert.equal(site.application.requests, 5);
-    assert.equal(await site.get(RIGHT), 429);
-    assert.equal(await site.get(RIGHT, '/', NEIGHBOR), 200);
-  });
-
-  it('counts other spellings of the scheme, which lenient applications accept', async () => {
-    await using site = await startBasicSite();
-
-    for (const scheme of ['basic ', 'BASIC  ', 'Basic\t', 'Basic', 'Basic:']) {
-      assert.equal(await site.get(WRONG.replace('Basic ', scheme)), 401);
-    }
-
-    assert.equal(await site.get(WRONG), 429);
-  });
-
-  it('does not count the 401 with which the application asks for the password', async () => {
-    await using site = await startBasicSite();
-
-    for (let i = 0; i < 10; i++) assert.equal(await site.get(), 401);
-
-    assert.equal(await site.get(RIGHT), 200);
-  });
-
-  it('is not limited with forward auth', async () => {
-    await using app = await startInProcessWithForwardAuth(
-      configFor('http://127.0.0.1:3000', '10s'),
-    );
-    const headers = {
-      'X-Forwarded-Method': 'GET',
-      'X-Forwarded-Host': 'example.com',
-      'X-Forwarded-Uri': '/',
-      'X-Forwarded-For': ATTACKER,
-      Authorization: WRONG,
-    };
-    const check = () => request({ port: app.forwardAuthPort, path: '/v1/check', headers });
-
-    assert.equal(await countForwarded(10, check), 10);
-  });
 });
 
 it('the limit for forward auth allows five attempts from each IP address', async () => {
