@@ -12,10 +12,17 @@ import { FIRST_SERVER_ERROR } from '../base/network/statuses.ts';
 /** A permit is released at most this long after its handler has responded. */
 const POLL_MS = 20;
 
-/** A request whose client has left before the response. */
-export interface AbandonedRequest {
+/** What an adapter can tell about a handler, also after its client has left. */
+export interface HandlerWatch {
+  /** Returns whether the request has arrived completely. Otherwise, it ends with its client. */
+  hasWholeRequest(): boolean;
   /** Returns the status with which the handler has responded, or undefined until then. */
   status(): number | undefined;
+}
+
+/** A request whose client has left before the response. */
+export interface AbandonedRequest {
+  readonly handler: HandlerWatch;
   /** Settles the request. Without a status, the request stays charged. */
   settle(status: number | undefined): void;
 }
@@ -44,7 +51,7 @@ export class AbandonedRequests {
 
   #settleDue(now: number): void {
     for (const [request, deadline] of this.#deadlines) {
-      const status = request.status();
+      const status = request.handler.status();
       if (status === undefined && now < deadline) continue;
 
       this.#deadlines.delete(request);

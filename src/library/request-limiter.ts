@@ -26,7 +26,7 @@ import { dotSegmentProblem, parseTarget } from '../request/request-target.ts';
 import type { TrustedProxies } from '../request/trusted-proxies.ts';
 import { forwardedAddress } from '../request/trusted-proxies.ts';
 import type { UntrustedProxies } from '../request/untrusted-proxies.ts';
-import type { AbandonedRequests } from './abandoned-requests.ts';
+import type { AbandonedRequest, AbandonedRequests, HandlerWatch } from './abandoned-requests.ts';
 import {
   checkedAbandonTimeout,
   checkedPlan,
@@ -61,11 +61,8 @@ export interface AdaptedExchange extends Omit<DescribedRequest, 'peer'> {
    * response, or if the handler has passed the request on.
    */
   readonly ended: Promise<number | undefined>;
-  /**
-   * Is called if `ended` has no status. Returns a function that reads the status with which the
-   * handler responds later, or undefined if the request should end with its client.
-   */
-  followHandler?(): (() => number | undefined) | undefined;
+  /** Starts to watch the handler. Returns undefined if a late response could not be seen. */
+  watchHandler?(): HandlerWatch | undefined;
   /** See {@link GivenSender.mayMissStatus}. */
   readonly mayMissStatus?: boolean;
   /** Returns a signal that is aborted when the client leaves. It is created on demand. */
@@ -183,10 +180,13 @@ export class RequestLimiter<R extends object> {
 
     const { response, headers, denied, charges } = decision;
     if (decision.kind === 'pass' && charges !== undefined) {
+      const mayOutliveClient = this.#abandonTimeoutMs > 0 && needsResponse(decision);
+      const handler = mayOutliveClient ? exchange.watchHandler?.() : undefined;
       // The framework is done with the request by then, so a bug would end the application.
       exchange.ended
         .then((status) => {
-          if (status === undefined && needsResponse(decision)) this.#settleLater(charges, exchange);
+          if (status === undefined && handler?.hasWholeRequest())
+            this.#settleLater(charges, handler);
           else settle(charges, status);
         })
         .catch((error: unknown) => this.#context.settings.errors.report('middleware', error));
@@ -201,16 +201,10 @@ export class RequestLimiter<R extends object> {
     return { status, denied, retryAfterMs, headers: { 'Content-Type': contentType }, body };
   }
 
-  /** Settles a request whose client has left when its handler responds, if that can be seen. */
-  #settleLater(charges: Charges, exchange: AdaptedExchange): void {
-    const timeoutMs = this.#abandonTimeoutMs;
-    const status = timeoutMs > 0 ? exchange.followHandler?.() : undefined;
-    if (status === undefined) {
-      settle(charges, undefined);
-      return;
-    }
-
-    this.#context.abandoned.add({ status, settle: (late) => settle(charges, late) }, timeoutMs);
+  /** Settles a request whose client has left when its handler responds. */
+  #settleLater(charges: Charges, handler: HandlerWatch): void {
+    const request: AbandonedRequest = { handler, settle: (status) => settle(charges, status) };
+    this.#context.abandoned.add(request, this.#abandonTimeoutMs);
   }
 
   /** Resolves with undefined if the client has left while its request waited. */

@@ -1,4 +1,4 @@
-/** A handler goes on after its client has left, so the limits that need its response wait for it. */
+/** A handler goes on after its client has left, so limits that need its response wait for it. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
@@ -6,6 +6,7 @@ import { createServer } from 'node:http';
 import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2';
 import { createRequire } from 'node:module';
 import type { AddressInfo, Server } from 'node:net';
+import { Readable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
@@ -21,9 +22,11 @@ const express = createRequire(import.meta.url)('express');
 
 interface ExpressResponse {
   status(code: number): { send(body: string): void };
+  sendFile(path: string, options: object, onEnd: () => void): void;
 }
 
 const KEY = 'a';
+const BY_KEY = { key: () => KEY };
 const PERMIT_LIMIT = { algorithm: 'concurrency', max: 1 } as const;
 const ONE_PERMIT = { ...PERMIT_LIMIT, abandonTimeout: '10m' } as const;
 const CAPACITY = { ...ONE_PERMIT, key: 'global' } as const;
@@ -82,7 +85,7 @@ async function start(t: TestContext, serve: Serve, limit: LimiterOptions, more =
   const limiter = createLimiter(limit);
   let hasStarted = false;
   const status = Promise.withResolvers<number>();
-  const server = await serve(limiter, { key: () => KEY, ...more }, () => {
+  const server = await serve(limiter, { ...BY_KEY, ...more }, () => {
     hasStarted = true;
     return status.promise;
   });
@@ -159,6 +162,79 @@ for (const [name, serve] of Object.entries(FRAMEWORKS)) {
         });
       });
     }
+  });
+}
+
+/** Handlers that never call `end` after a disconnect. */
+const STREAMING: Record<string, Serve> = {
+  async 'sends a file in Express'(limiter, options, work) {
+    const app = express()
+      .use(limiter.express(options))
+      .use(async (_request: IncomingMessage, response: ExpressResponse) => {
+        await work();
+        response.sendFile(import.meta.filename, { dotfiles: 'allow' }, () => {});
+      });
+    return createServer(app);
+  },
+  async 'returns a stream in Fastify'(limiter, options, work) {
+    const app = fastify()
+      .addHook('onRequest', limiter.fastify(options))
+      .get('/', () => work().then(() => Readable.from(['done'])));
+    await app.ready();
+    return app.server;
+  },
+};
+
+for (const [name, serve] of Object.entries(STREAMING)) {
+  it(`a shared permit is released when the handler ${name}`, async (t) => {
+    const { limiter, respond } = await abandon(t, serve, CAPACITY);
+    assert.equal(await hasRoom(limiter), false);
+
+    respond(200);
+    await eventually('the permit is free', () => hasRoom(limiter));
+  });
+}
+
+for (const [name, serve] of Object.entries(FRAMEWORKS)) {
+  it(`in ${name}, an incomplete upload releases a shared permit immediately`, async (t) => {
+    const upload = 'GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\npart';
+    const { limiter, port, started } = await start(t, serve, CAPACITY);
+    const client = await RawClient.open(t, port);
+    client.send(upload);
+    await started();
+
+    client.socket.destroy();
+    await eventually('the permit is free', () => hasRoom(limiter));
+  });
+}
+
+/** Applications with two limiters, whose handler is never reached. */
+const CHAINS: Record<string, (first: Limiter, second: Limiter) => Promise<Server>> = {
+  Express: async (first, second) =>
+    createServer(express().use(first.express(BY_KEY), second.express(BY_KEY))),
+  async Fastify(first, second) {
+    const app = fastify()
+      .addHook('onRequest', first.fastify(BY_KEY))
+      .addHook('onRequest', second.fastify(BY_KEY));
+    await app.ready();
+    return app.server;
+  },
+  Hono: async (first, second) =>
+    createAdaptorServer(new Hono().use(first.hono(BY_KEY), second.hono(BY_KEY))),
+};
+
+for (const [name, chain] of Object.entries(CHAINS)) {
+  it(`in ${name}, leaving the queue of a second limiter releases the first permit`, async (t) => {
+    const queue = createLimiter({ ...PERMIT_LIMIT, wait: '10m' });
+    t.after(() => queue.close());
+    await queue.reserve(KEY);
+    const { limiter, port } = await start(t, (first) => chain(first, queue), CAPACITY);
+    const client = await RawClient.open(t, port);
+    client.send('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
+    await eventually('the permit is taken', async () => !(await hasRoom(limiter)));
+
+    client.socket.destroy();
+    await eventually('the permit is free', () => hasRoom(limiter));
   });
 }
 

@@ -2,7 +2,7 @@
 import type { AdapterContext } from '../request-limiter.ts';
 import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, ExpressRequest } from '../types/index.d.ts';
-import { asError, nodeExchange } from './node-exchange.ts';
+import { asError, endUnanswered, nodeExchange } from './node-exchange.ts';
 
 /**
  * Returns the method `express` of a limiter. Its middleware answers a denied request itself, and
@@ -32,7 +32,7 @@ export function expressAdapter(context: AdapterContext): Adapters['express'] {
         .run(request, nodeExchange(request, response))
         .then((denial) => {
           if (denial === undefined) return next();
-          if (denial === CLIENT_LEFT) return undefined;
+          if (denial === CLIENT_LEFT) return endUnanswered(response);
           if (options?.onDenied === undefined) {
             // These calls are not chained, because the `writeHead` of express-ws returns nothing.
             response.writeHead(denial.status, denial.headers);

@@ -2,7 +2,7 @@
 import type { AdapterContext } from '../request-limiter.ts';
 import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, FastifyRequestLike } from '../types/index.d.ts';
-import { asError, nodeExchange } from './node-exchange.ts';
+import { asError, endUnanswered, nodeExchange } from './node-exchange.ts';
 
 /** An address that is reserved for documentation (RFC 5737), so no real proxy has it. */
 const UNKNOWN_PROXY = '192.0.2.1';
@@ -39,7 +39,7 @@ export function fastifyAdapter(context: AdapterContext): Adapters['fastify'] {
         .run(request, nodeExchange(request.raw, reply.raw))
         .then(async (denial) => {
           if (denial === undefined) return done();
-          if (denial === CLIENT_LEFT) return;
+          if (denial === CLIENT_LEFT) return endUnanswered(reply.raw);
 
           reply.code(denial.status);
           if (options?.onDenied === undefined) reply.headers(denial.headers).send(denial.body);

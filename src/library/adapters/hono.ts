@@ -5,7 +5,7 @@ import type { AdaptedExchange, AdapterContext } from '../request-limiter.ts';
 import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, HonoContextLike } from '../types/index.d.ts';
 import { responseOf } from './fetch.ts';
-import { isOrdinary, nodeExchange } from './node-exchange.ts';
+import { isComplete, nodeExchange } from './node-exchange.ts';
 
 /** What `@hono/node-server` puts into the `env` of a context. */
 interface NodeBindings {
@@ -39,10 +39,12 @@ export function honoAdapter(context: AdapterContext): Adapters['hono'] {
       const outgoing = env.outgoing ?? new ServerResponse(env.incoming);
       // Hono's own response shows the status even if the connection or the stream is gone.
       let hasResponded = false;
-      const status = () => (hasResponded ? honoContext.res.status : undefined);
-      const followHandler = () => (isOrdinary(env.incoming) ? status : undefined);
+      const exchange = nodeExchange(env.incoming, outgoing);
+      exchange.watchHandler = () => ({
+        hasWholeRequest: () => isComplete(env.incoming),
+        status: () => (hasResponded ? honoContext.res.status : undefined),
+      });
 
-      const exchange = { ...nodeExchange(env.incoming, outgoing), followHandler };
       const refusal = await decide(honoContext, exchange);
       if (refusal === undefined) await next();
       hasResponded = true;

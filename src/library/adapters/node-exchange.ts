@@ -4,8 +4,10 @@ import type { Http2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
 import { onClose } from '../../base/network/on-close.ts';
+import type { HandlerWatch } from '../abandoned-requests.ts';
 import { peerAddressOf } from '../peer-address.ts';
 import type { AdaptedExchange } from '../request-limiter.ts';
+import { CLIENT_LEFT } from '../request-limiter.ts';
 
 /** Express removes the mount path from `url`, and keeps the whole target in `originalUrl`. */
 interface NodeRequest extends IncomingMessage {
@@ -29,11 +31,9 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
     framing: hasUnannouncedBody(request) ? 'chunked' : undefined,
     peer: peerAddressOf(request.socket),
     ended,
-    followHandler() {
+    watchHandler() {
       // Over HTTP/2, a response whose stream is closed ignores what the handler writes.
-      if (!isOrdinary(request) || request.httpVersionMajor === 2) return undefined;
-      // After a disconnect, `end` no longer writes the header.
-      return () => (response.writableEnded ? response.statusCode : statusIfSent());
+      return request.httpVersionMajor === 2 ? undefined : watchResponse(request, response);
     },
     departure() {
       const controller = new AbortController();
@@ -56,9 +56,37 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
   };
 }
 
-/** Whether a request has arrived completely, and is not an upgrade, such as to WebSocket. */
-export function isOrdinary({ complete, upgrade }: NodeRequest): boolean {
+/** Returns whether a request has arrived completely. The input of a WebSocket never has. */
+export function isComplete({ complete, upgrade }: NodeRequest): boolean {
   return complete && upgrade !== true;
+}
+
+/** Ends the response of a client that has left a queue, because earlier limiters wait for that. */
+export function endUnanswered(response: ServerResponse): void {
+  // Other middleware may have responded, for example after its timeout.
+  if (response.headersSent) return;
+
+  response.statusCode = CLIENT_LEFT.status;
+  response.end();
+}
+
+/**
+ * Watches for the ways in which a handler responds. After a disconnect, neither `end` nor a piped
+ * stream, such as a file, writes the header.
+ */
+function watchResponse(request: NodeRequest, response: ServerResponse): HandlerWatch {
+  let isPiped = false;
+  response.once('pipe', () => {
+    isPiped = true;
+  });
+
+  return {
+    hasWholeRequest: () => isComplete(request),
+    status() {
+      const hasResponded = response.headersSent || response.writableEnded || isPiped;
+      return hasResponded ? response.statusCode : undefined;
+    },
+  };
 }
 
 /**
