@@ -41,13 +41,15 @@ const SHOP_IS_DOWN = shop({ servers: [DEAD], failedShare: 0.25, lastFailureStrea
 /** Too few requests have reached the upstream to compute a failed share, and all have failed. */
 const SHOP_HANGS = shop({ lastFailureStreak: 8 });
 
-/** Returns a `concurrency` limit on one route, with its denials per second. */
-function capacity(route: string, deniedPerSecond: number): Changes {
+/** Returns a `concurrency` limit that denies requests on the route of the shop. */
+function capacity(changes: Partial<Snapshot['limits'][number]> = {}): Changes {
   const counting = { key: ['global'], rates: [], max: 4, algorithm: 'concurrency' as const };
   const options = { sharing: 'local', mode: 'enforce', onFailure: 'local' } as const;
-  const routes = { routes: [route], routesLeftOut: 0, overrideCount: 0 };
-  const perSecond = { allowedPerSecond: 0.1, deniedPerSecond, shadowDeniedPerSecond: 0 };
-  return { limits: [{ name: 'capacity', ...counting, ...options, ...routes, ...perSecond }] };
+  const routes = { routes: ['api'], routesLeftOut: 0, overrideCount: 0 };
+  const perSecond = { allowedPerSecond: 0.1, deniedPerSecond: 2, shadowDeniedPerSecond: 0 };
+  return {
+    limits: [{ name: 'capacity', ...counting, ...options, ...routes, ...perSecond, ...changes }],
+  };
 }
 
 function redis(changes: Partial<NonNullable<Snapshot['store']>>): Changes {
@@ -149,17 +151,26 @@ const CASES: readonly (readonly [string, Changes, string, ...string[]])[] = [
   ['an upstream that has just died', SHOP_IS_DOWN, 'bad', 'shop is down'],
   [
     'an upstream that hangs behind a limit',
-    { ...SHOP_HANGS, ...capacity('api', 2) },
+    { ...SHOP_HANGS, ...capacity() },
     'bad',
     'shop is failing',
   ],
   [
     'a few failures and a limit that denies nothing',
-    { ...SHOP_HANGS, ...capacity('api', 0) },
+    { ...SHOP_HANGS, ...capacity({ deniedPerSecond: 0 }) },
     'good',
   ],
-  ['a few failures and denials on another route', { ...SHOP_HANGS, ...capacity('web', 2) }, 'good'],
-  ['a quiet upstream behind a limit that denies', { ...shop({}), ...capacity('api', 2) }, 'good'],
+  [
+    'a few failures and denials on another route',
+    { ...SHOP_HANGS, ...capacity({ routes: ['web'] }) },
+    'good',
+  ],
+  [
+    'a few failures and a rate that denies',
+    { ...SHOP_HANGS, ...capacity({ algorithm: 'sliding-window' }) },
+    'good',
+  ],
+  ['a quiet upstream behind a limit that denies', { ...shop({}), ...capacity() }, 'good'],
   [
     'an idle upstream that fails its health checks',
     shop({ servers: [{ ...DEAD, state: 'unhealthy' }], requestsPerSecond: 0, successStreak: 9 }),

@@ -60,14 +60,17 @@ export function upstreamProblems(upstream: Upstream, { at, limits }: SnapshotDat
 }
 
 /**
- * Returns whether all recent requests to an upstream have failed, while a limit denies the others.
- * Requests that hang keep their permits, so too few reach the upstream to compute a failed share.
+ * Returns whether all recent requests to an upstream have failed, while a `concurrency` limit
+ * denies the others. Requests that hang keep their permits, so too few reach the upstream to
+ * compute a failed share.
  */
 function hangsBehindLimit(upstream: Upstream, limits: SnapshotData['limits']): boolean {
   const { failedShare, requestsPerSecond, routes } = upstream;
   if (failedShare !== undefined || requestsPerSecond === 0 || !isDown(upstream)) return false;
 
-  const denying = limits.filter(({ deniedPerSecond }) => deniedPerSecond > 0);
+  const denying = limits.filter(
+    ({ algorithm, deniedPerSecond }) => algorithm === 'concurrency' && deniedPerSecond > 0,
+  );
   return denying.some((limit) => limit.routes.some((route) => routes.includes(route)));
 }
 
@@ -123,7 +126,7 @@ function likelyCause(upstream: Upstream, at: string): string {
   if (past !== undefined && Date.parse(at) - Date.parse(past.at) < RECENT_MS) {
     return `Last error, ${ago(past.at, at)}: ${past.cause}`;
   }
-  return 'It responds with errors (5xx) or not at all: see its log';
+  return 'It responds with errors (5xx), too late for its clients, or not at all: see its log';
 }
 
 function newestError(servers: Upstream['servers']): Server['lastError'] {
