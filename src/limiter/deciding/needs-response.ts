@@ -12,10 +12,11 @@ export function needsResponse({ sender }: Passed): boolean {
 
 function isNeededBy({ limit, key, rates, billedBy }: SenderDemand): boolean {
   if (limit.shadow) return false;
+  // A meter computes the cost from the response, or applies `charge` to its status.
   if (billedBy === 'meter') return true;
 
-  // Without a queue, the permits of a single client are released immediately. The client would
-  // otherwise get a 429 for reloading a page with a long poll.
+  // A permit that is shared, or that has a queue, protects the application. Other permits of one
+  // client are released immediately, or it would get a 429 for reloading a page with a long poll.
   const hasPermit = rates.some(({ policy }) => policy.algorithm === 'concurrency');
   return hasPermit && (limit.waitMs > 0 || limit.granularityOf(key) === 'shared');
 }

@@ -42,8 +42,8 @@ export class AbandonedCall implements UpstreamHandler, Guard {
   readonly #context: AbandonedCallContext;
   readonly #call: UpstreamCall;
   readonly #meter: Meter | undefined;
-  /** Whether the wait is for the usage of an LLM call, and not only for the response header. */
-  readonly isForUsage: boolean;
+  /** Whether the wait ends with the response header. Otherwise, it is for the usage of an LLM. */
+  readonly isForHeader: boolean;
   #deadline: Timer | undefined = undefined;
   #onOver: (() => void) | undefined = undefined;
   /**
@@ -63,12 +63,12 @@ export class AbandonedCall implements UpstreamHandler, Guard {
     this.#context = context;
     this.#call = call;
     this.#meter = meter;
-    this.isForUsage = meter?.awaitsUsage === true;
+    this.isForHeader = meter?.awaitsUsage !== true;
   }
 
   /** Invoices depend on the usage, so its wait is evicted only after the client's connections. */
   get isEvictedLastOfClient(): boolean {
-    return this.isForUsage;
+    return !this.isForHeader;
   }
 
   /** The address of the connection that the client has left. */
@@ -121,7 +121,7 @@ export class AbandonedCall implements UpstreamHandler, Guard {
    * method is also called periodically.
    */
   endIfFinal(): void {
-    if (this.isForUsage && this.#meter?.awaitsUsage === false) this.end();
+    if (!this.isForHeader && !this.#meter?.awaitsUsage) this.end();
   }
 
   /** Ends the wait, because connections use too much memory. */
@@ -131,7 +131,7 @@ export class AbandonedCall implements UpstreamHandler, Guard {
 
   onHead(status: number, fields: readonly string[]): void {
     runGuarded(this, () => this.#meter?.begin(status, fields));
-    if (!this.isForUsage) this.end();
+    if (this.isForHeader) this.end();
   }
 
   onData(chunk: Buffer): void {

@@ -11,6 +11,7 @@ import { request } from '../../support/clients/http.ts';
 import { destroySession, openSession } from '../../support/clients/node-http2.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
+import { metric } from '../../support/instances/metrics.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 const GET = 'GET /slow HTTP/1.1\r\nHost: h\r\n';
@@ -159,10 +160,24 @@ describe('a canceled login', () => {
   for (const setting of ['abandonTimeout', 'timeout']) {
     it(`stays charged if it has no response within ${setting}`, async (t) => {
       const site = await start(t, { guesses: GUESSES }, { [setting]: '2s' });
+      const startedAt = performance.now();
       await canceled(await site.leave());
+
+      assert.ok(performance.now() - startedAt > 1_500, 'the call was canceled too early');
       assert.equal(await site.nextStatus(), 429);
     });
   }
+});
+
+it('the upstream owes its response header until the call ends', async (t) => {
+  const site = await start(t, { capacity: CAPACITY });
+  const endedWaits = () => metric(site.app.adminUrl, /^sluice_upstream_header_seconds_count/);
+  const { response } = await site.leave();
+  assert.equal(await endedWaits(), 0);
+
+  response.end();
+  await site.settled();
+  assert.equal(await endedWaits(), 1);
 });
 
 it('a client that has left pays the cost in the response header', async (t) => {
