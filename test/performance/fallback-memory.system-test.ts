@@ -57,7 +57,7 @@ async function startWithoutRedis(clock: VirtualClock): Promise<RemoteStrategy> {
     sharing: 'redis',
     store: new RedisStore(runner, redisKeys('test')),
     instance: 'a',
-    liveInstances: () => 1,
+    liveProcesses: () => 1,
     timeoutMs: 50,
     memory: new CounterMemory(MEMORY_BYTES),
     telemetry: silentTelemetry,

@@ -38,7 +38,7 @@ export async function member(redis: Pick<Redis, 'port'>, live: number): Promise<
     store: new RedisStore(connection, redisKeys('test')),
     timeoutMs: TIMEOUT_MS,
     instance: 'test',
-    liveInstances: () => live,
+    liveProcesses: () => live,
     telemetry: {
       ...silentTelemetry,
       storeRoundtrip: (_seconds, checks) => {

@@ -205,7 +205,7 @@ export class UsageLosses {
   nextCall(): ScriptCall {
     const { keys, instance, clock, fleet } = this.#options;
     if (this.#stage === 'unused') this.#stage = 'watching';
-    const ttlMs = this.#stage === 'ended' ? 0 : registrationTtlMs(fleet?.liveInstances() ?? 1);
+    const ttlMs = this.#stage === 'ended' ? 0 : registrationTtlMs(fleet?.liveProcesses() ?? 1);
     const now = Math.floor(clock.now());
     const since = this.countedSince ?? now;
     const sent = [...this.#unsaved];

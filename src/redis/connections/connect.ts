@@ -38,7 +38,7 @@ export function accessOf({ username, password, tls }: RedisConfig): ServerAccess
 /** Creates the connection to a cluster, to the primary of Sentinel, or to a single address. */
 export function connect(
   config: RedisConfig,
-  { clock, logger, random, instance, liveInstances }: RedisClientOptions,
+  { clock, logger, random, instance, liveProcesses }: RedisClientOptions,
   onFailure = (): void => {},
 ): ManagedConnection {
   const { url, cluster, timeoutMs } = config;
@@ -49,7 +49,7 @@ export function connect(
     clientName: `sluice-${instance}`,
     clock,
     logger,
-    fleet: { random, liveInstances },
+    fleet: { random, liveProcesses },
   };
 
   if (cluster !== undefined) {

@@ -29,8 +29,8 @@ export interface ConnectionOptions {
 /** What a connection needs to avoid reconnecting at the same time as all other instances. */
 export interface FleetSpread {
   readonly random: Random;
-  /** Returns the last known number of instances, including this one. */
-  readonly liveInstances: () => number;
+  /** Returns the last known number of processes, including this one. */
+  readonly liveProcesses: () => number;
 }
 
 /** A user and its password. */
@@ -75,7 +75,7 @@ export function defined<T extends object>(
 export function reconnectDelay(attempt: number, fleet?: FleetSpread): number {
   const backOffMs = backoffDelay({ first: FIRST_RECONNECT_MS, max: MAX_RECONNECT_MS }, attempt - 1);
   if (fleet === undefined) return backOffMs;
-  return retryPauseMs(backOffMs, fleet.liveInstances(), fleet.random);
+  return retryPauseMs(backOffMs, fleet.liveProcesses(), fleet.random);
 }
 
 /** Maximum wait for Redis at startup. After that, the instance starts without it. */

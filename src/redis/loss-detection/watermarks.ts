@@ -62,7 +62,7 @@ import { ProcessWatermark } from './process-watermark.ts';
 export interface WatermarksOptions extends ProcessWatermarkOptions {
   readonly runner: ScriptRunner;
   readonly keys: RedisKeys;
-  readonly liveInstances: () => number;
+  readonly liveProcesses: () => number;
   readonly logger: Logger;
   readonly errors: ErrorLog;
   readonly telemetry: Pick<Telemetry, 'storeRollback'>;
@@ -268,7 +268,7 @@ export class Watermarks {
   }
 
   #intervalMs(): number {
-    return heartbeatIntervalMs(this.#options.liveInstances());
+    return heartbeatIntervalMs(this.#options.liveProcesses());
   }
 
   /** Renews watermarks without waiting for the replies. The runner reports the calls that fail. */

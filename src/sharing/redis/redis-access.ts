@@ -18,8 +18,8 @@ export interface RedisAccess {
   readonly maxKeys: number;
   /** The memory budget of all counters of this process. */
   readonly memory: CounterMemory;
-  /** Returns the number of instances that share limits, including this one. */
-  readonly liveInstances: () => number;
+  /** Returns the number of processes that share limits, including this one. */
+  readonly liveProcesses: () => number;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly telemetry: Telemetry;

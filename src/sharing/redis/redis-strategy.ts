@@ -22,8 +22,8 @@ export class RedisStrategy extends RemoteStrategy {
   readonly #phases: NodePhases;
 
   constructor(options: RedisStrategyOptions) {
-    const { store, random, liveInstances } = options;
-    const jitter = (pauseMs: number): number => retryPauseMs(pauseMs, liveInstances(), random);
+    const { store, random, liveProcesses } = options;
+    const jitter = (pauseMs: number): number => retryPauseMs(pauseMs, liveProcesses(), random);
     const hasProvenLoss = (slot: number): boolean => this.#recovery.hasProvenLoss(slot);
     super({ ...options, sharing: 'redis', jitter, hasProvenLoss });
 

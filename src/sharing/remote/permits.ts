@@ -10,7 +10,7 @@ export interface PermitsOptions {
   readonly queue: Pick<SettleQueue, 'register' | 'renew' | 'release'>;
   /** Unique among all instances that share limits, and different after each start. */
   readonly prefix: string;
-  readonly liveInstances: () => number;
+  readonly liveProcesses: () => number;
 }
 
 /** A permit of a request in flight. */
@@ -103,7 +103,7 @@ export class Permits {
   decideFallback(check: Check): Decision {
     const { policy, onFailure, counter, needs = 1 } = check;
     const held = this.#countOf(counter);
-    const instances = Math.max(1, this.#options.liveInstances());
+    const instances = Math.max(1, this.#options.liveProcesses());
     const share = Math.max(1, Math.floor(policy.limit / instances));
     const isCounted = onFailure === 'local';
     // The needs refer to the whole limit, so they must not put a small share out of reach.

@@ -334,7 +334,7 @@ test('a large fleet repeats lost usage at staggered times, with one call for man
     telemetry: silentTelemetry,
     keys: redisKeys('team'),
   };
-  const fleet = { random: seededRandom(1), liveInstances: () => 5_000 };
+  const fleet = { random: seededRandom(1), liveProcesses: () => 5_000 };
   const usages = Array.from({ length: processes }, (_, index) => {
     const options = { ...common, ...connected(clock, runner, `p${index}`) };
     return new RedisUsage({ ...options, fleet });
@@ -375,7 +375,7 @@ test('a process makes no calls while it waits to repeat lost usage', async () =>
     telemetry: silentTelemetry,
     keys: redisKeys('team'),
     heartbeat: { isRunning: true, live: 10_000, carry: () => {} },
-    fleet: { random: { ...seededRandom(1), below: (max) => max - 1 }, liveInstances: () => 10_000 },
+    fleet: { random: { ...seededRandom(1), below: (max) => max - 1 }, liveProcesses: () => 10_000 },
   });
   const pass = async (seconds: number): Promise<void> => {
     for (let second = 0; second < seconds; second++) {

@@ -73,7 +73,7 @@ it('warns while the connections to a real cluster still work', async () => {
     clientName: 'test',
     clock,
     logger: { ...silentLogger, warn },
-    fleet: { random: systemRandom, liveInstances: () => 1 },
+    fleet: { random: systemRandom, liveProcesses: () => 1 },
   });
   const script = loadScript('mark');
   const call = () => connection.run(script, ['marks'], ['a', 0, '', 1_000]);

@@ -38,7 +38,7 @@ function observe(t: TestContext) {
     clientName: 'test',
     clock,
     logger: silentLogger,
-    fleet: { random: seededRandom(1), liveInstances: () => 1 },
+    fleet: { random: seededRandom(1), liveProcesses: () => 1 },
   };
   const traffic = () => ({
     attempts: sockets.length,
@@ -137,7 +137,7 @@ for (const [instances, maxPerSecond] of [
     const { options, traffic, pass, start } = observe(t);
     const connection = new RedisClusterConnection({
       ...options,
-      fleet: { ...options.fleet, liveInstances: () => instances },
+      fleet: { ...options.fleet, liveProcesses: () => instances },
       nodes: [{ host: '127.0.0.1', port: relay.port }],
     });
     await start(connection);

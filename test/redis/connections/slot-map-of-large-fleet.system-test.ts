@@ -22,7 +22,7 @@ async function connectTo(cluster: RedisCluster): Promise<RedisClusterConnection 
     clientName: 'sluice',
     clock: systemClock,
     logger: silentLogger,
-    fleet: { random: systemRandom, liveInstances: () => LARGE_FLEET },
+    fleet: { random: systemRandom, liveProcesses: () => LARGE_FLEET },
   });
   await connection.start();
   return Object.assign(connection, { [Symbol.dispose]: () => connection.close() });

@@ -28,7 +28,7 @@ const REFUSED = new NotExecutedError('SLUICE_STORE_CONNECTION', 'redis: not conn
 /** The longest pause before a reconnect, and half a second for the first calls. */
 function reconnectedWithinMs(instances: number): number {
   const slowest = { ...seededRandom(1), next: () => 1 };
-  return reconnectDelay(10, { random: slowest, liveInstances: () => instances }) + 500;
+  return reconnectDelay(10, { random: slowest, liveProcesses: () => instances }) + 500;
 }
 
 function quota(counter: string, limit: number, onFailure: Check['onFailure'] = 'local'): Check {
@@ -66,12 +66,12 @@ class Fleet {
   async add(fleetSize: number): Promise<RedisStrategy> {
     const { clock } = this;
     const random = seededRandom(this.instances.length + 1);
-    const liveInstances = (): number => fleetSize;
+    const liveProcesses = (): number => fleetSize;
     let isConnected = true;
     let onReconnect = (_node: string): void => {};
 
     const retry = (attempt: number): void => {
-      clock.after(reconnectDelay(attempt, { random, liveInstances }), () => {
+      clock.after(reconnectDelay(attempt, { random, liveProcesses }), () => {
         if (!this.#isUp) return retry(attempt + 1);
         isConnected = true;
         this.#record('connect');
@@ -100,7 +100,7 @@ class Fleet {
     const strategy = new RedisStrategy({
       clock,
       random,
-      liveInstances,
+      liveProcesses,
       store: new RedisStore(runner, redisKeys('test')),
       instance: `instance-${this.instances.length}`,
       timeoutMs: 50,
@@ -278,7 +278,7 @@ describe('the recovery of a fleet', () => {
   });
 
   it('varies the reconnects of a small fleet without delaying them', () => {
-    const fleet = { random: seededRandom(1), liveInstances: () => 3 };
+    const fleet = { random: seededRandom(1), liveProcesses: () => 3 };
     for (const attempt of [1, 3, 10]) {
       const delays = Array.from({ length: 100 }, () => reconnectDelay(attempt, fleet));
       assert.ok(new Set(delays).size > 10);

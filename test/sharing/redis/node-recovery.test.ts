@@ -57,7 +57,7 @@ class Instance implements ScriptRunner {
       random: seededRandom(number + 1),
       store: this.store,
       instance: `instance-${number}`,
-      liveInstances: () => 2,
+      liveProcesses: () => 2,
       timeoutMs: 50,
       telemetry: silentTelemetry,
       logger: silentLogger,

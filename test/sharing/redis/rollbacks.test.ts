@@ -80,7 +80,7 @@ class Fixture implements ScriptRunner {
       random: seededRandom(1),
       store: new RedisStore(this, redisKeys('test')),
       instance: 'instance',
-      liveInstances: () => 1,
+      liveProcesses: () => 1,
       timeoutMs: 50,
       telemetry: silentTelemetry,
       logger: {

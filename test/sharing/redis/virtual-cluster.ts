@@ -139,7 +139,7 @@ export class VirtualCluster {
       random: seededRandom(number + 1),
       store: new RedisStore(this.#runner, KEYS),
       instance: `instance-${number}`,
-      liveInstances: () => instances,
+      liveProcesses: () => instances,
       timeoutMs: CLUSTER_TIMEOUT_MS,
       memory,
       telemetry: {

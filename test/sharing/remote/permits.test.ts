@@ -18,7 +18,7 @@ function holdPermit(permitTtlMs: number) {
     renew: () => void renewedAt.push(clock.monotonic()),
     release: () => undefined,
   };
-  const permits = new Permits({ clock, queue, prefix: 'test.', liveInstances: () => 1 });
+  const permits = new Permits({ clock, queue, prefix: 'test.', liveProcesses: () => 1 });
 
   const held = check({ algorithm: 'concurrency', limit: 1, permitTtlMs });
   permits.keep(held, 'permit');
@@ -69,7 +69,7 @@ describe('the share of one of three instances in an outage', () => {
   function countAllowed(max: number): number {
     const clock = new VirtualClock();
     const queue = { register: () => undefined, renew: () => undefined, release: () => undefined };
-    const permits = new Permits({ clock, queue, prefix: 'test.', liveInstances: () => 3 });
+    const permits = new Permits({ clock, queue, prefix: 'test.', liveProcesses: () => 3 });
     const policy = { algorithm: 'concurrency', limit: max, permitTtlMs: 30_000 } as const;
     const request = check(policy, { onFailure: 'local' });
 

@@ -52,7 +52,7 @@ class Fixture {
     sharing: 'redis',
     store: this.#store,
     instance: 'instance',
-    liveInstances: () => 1,
+    liveProcesses: () => 1,
     timeoutMs: TIMEOUT_MS,
     telemetry: {
       ...silentTelemetry,

@@ -160,7 +160,7 @@ async function setup(delaysMs: number[]) {
     store: new RedisStore(cluster, redisKeys('test')),
     random: systemRandom,
     instance: 'test',
-    liveInstances: () => 1,
+    liveProcesses: () => 1,
     timeoutMs: TIMEOUT_MS,
     telemetry: { ...silentTelemetry, circuit: (state) => void states.push(state) },
     logger: silentLogger,

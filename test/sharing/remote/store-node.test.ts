@@ -79,7 +79,7 @@ async function setup({
     store: new RedisStore(cluster, redisKeys('test')),
     random: systemRandom,
     instance: 'test',
-    liveInstances: () => 1,
+    liveProcesses: () => 1,
     timeoutMs: TIMEOUT_MS,
     telemetry: { ...silentTelemetry, circuit: (state) => void states.push(state) },
     logger: silentLogger,

@@ -100,7 +100,7 @@ export async function startRedisStrategy(
   const log = (fields: object, text: string): void =>
     void logs.push(`${text} ${JSON.stringify(fields)}`);
   const logger: Logger = { debug: () => {}, info: log, warn: log, error: log };
-  const fleet = { random: systemRandom, liveInstances: () => options.instances ?? 1 };
+  const fleet = { random: systemRandom, liveProcesses: () => options.instances ?? 1 };
   const { connectionClock = systemClock } = options;
   const common = { access, timeoutMs, clientName: 'test', clock: connectionClock, logger, fleet };
   const connection =
@@ -118,7 +118,7 @@ export async function startRedisStrategy(
     timeoutMs,
     random: systemRandom,
     instance: 'test',
-    liveInstances: fleet.liveInstances,
+    liveProcesses: fleet.liveProcesses,
     telemetry: {
       ...silentTelemetry,
       storeError: (kind) => void errors.set(kind, (errors.get(kind) ?? 0) + 1),

@@ -23,7 +23,7 @@ export function watermarksOn(
     ...reporters,
     keys: KEYS,
     timeoutMs: 250,
-    liveInstances: () => 1,
+    liveProcesses: () => 1,
   });
 }
 

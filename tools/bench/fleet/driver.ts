@@ -175,7 +175,7 @@ function report(): DriverReport {
 
   return {
     checks: checksByNode,
-    liveInstances: Math.min(...instances.map((instance) => instance.liveInstances)),
+    liveProcesses: Math.min(...instances.map((instance) => instance.liveProcesses)),
     lagP99Ms: lagMs(lag.percentile(99)),
     lagMaxMs: lagMs(lag.max),
     memoryBytes: process.memoryUsage.rss(),

@@ -339,7 +339,7 @@ function accuracyOf(reports: readonly DriverReport[], node: string, fleetSize: n
 }
 
 function fewestLiveInstancesIn(reports: readonly DriverReport[]): number {
-  return Math.min(...reports.map((report) => report.liveInstances));
+  return Math.min(...reports.map((report) => report.liveProcesses));
 }
 
 /** Adds up the checks of all drivers on the nodes whose address `isIncluded` accepts. */

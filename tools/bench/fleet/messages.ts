@@ -56,7 +56,7 @@ export interface DriverReport {
   /** The checks by the address of their node. */
   readonly checks: Readonly<Record<string, NodeChecks>>;
   /** The smallest size of the fleet that one of the instances assumes at this moment. */
-  readonly liveInstances: number;
+  readonly liveProcesses: number;
   /** How late the timers of the process were. */
   readonly lagP99Ms: number;
   readonly lagMaxMs: number;

@@ -275,7 +275,7 @@ export class HitCounters {
       if (!counter.isGone) this.#unsent.add(counter);
     }
     // The other instances have probably failed to send as many units.
-    const unsentByFleet = (counter.unsent + counter.resending) * this.options.liveInstances();
+    const unsentByFleet = (counter.unsent + counter.resending) * this.options.liveProcesses();
     return { count: Math.max(0, counter.count + unsentByFleet), isCounted: false };
   }
 

@@ -32,8 +32,8 @@ export interface LeaderSharingOptions {
   readonly memory: CounterMemory;
   /** Maximum duration of a check, in milliseconds. */
   readonly timeoutMs: number;
-  /** Number of instances that share counters, including this one. */
-  readonly liveInstances: () => number;
+  /** Number of processes that share counters, including this one. */
+  readonly liveProcesses: () => number;
 }
 
 /**

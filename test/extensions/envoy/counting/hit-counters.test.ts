@@ -59,7 +59,7 @@ function optionsFor({ connection, strategy }: Source, clock: Clock = realClock) 
       strategy,
       telemetry: silentTelemetry,
       timeoutMs: 50,
-      liveInstances: () => 1,
+      liveProcesses: () => 1,
     },
     ...{ logger: silentLogger, maxKeys: 1_000, memory: new CounterMemory(1_000_000) },
   };
@@ -78,7 +78,7 @@ async function instanceOn(
   live = 1,
 ): Promise<Instance> {
   const gateway = await startRedisStrategy(where, { clock: realClock, timeoutMs: PATIENCE_MS });
-  const options = { ...optionsFor(gateway), liveInstances: () => live };
+  const options = { ...optionsFor(gateway), liveProcesses: () => live };
   const compatible = new HitCounters({ ...SETTINGS, ...settings }, options);
   const exact = new ExactCounters({ ...SETTINGS, ...settings }, options);
   const dispose = async (): Promise<void> => {
@@ -256,7 +256,7 @@ describe('counters of envoyproxy/ratelimit without Redis', () => {
     it(`apply onFailure: ${onFailure}, with the units of each instance`, async () => {
       const run = (): Promise<never> =>
         Promise.reject(new NotExecutedError('SLUICE_STORE_CONNECTION', 'closed'));
-      const options = { ...optionsFor(sourceWith(run)), liveInstances: () => 4 };
+      const options = { ...optionsFor(sourceWith(run)), liveProcesses: () => 4 };
       const counters = new HitCounters({ ...SETTINGS, onFailure }, options);
       const [counted] = await counters.add([hitsOf({ units: 2 })]);
       assert.equal(counted?.count, count);

@@ -59,7 +59,7 @@ class Instance implements AsyncDisposable {
         telemetry: silentTelemetry,
         logger: silentLogger,
         timeoutMs: 50,
-        liveInstances: () => 1,
+        liveProcesses: () => 1,
         maxKeys: size,
         memory: new CounterMemory(100_000_000),
       },

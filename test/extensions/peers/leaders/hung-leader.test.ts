@@ -47,7 +47,7 @@ class Fixture {
       sharing: 'leader',
       store: this.#storeOf(this.caller),
       instance: this.caller.address,
-      liveInstances: () => 3,
+      liveProcesses: () => 3,
       timeoutMs: TIMEOUT_MS,
       logger: silentLogger,
       errors: errorLogOf(silentLogger),

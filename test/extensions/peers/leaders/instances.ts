@@ -78,7 +78,7 @@ export async function startLeader(
     maxKeys: 10_000,
     memory: new CounterMemory(100_000_000),
     timeoutMs,
-    liveInstances: () => membership.peers.length + 1,
+    liveProcesses: () => membership.peers.length + 1,
   });
   membership.start();
   if (peers.length > 0) {

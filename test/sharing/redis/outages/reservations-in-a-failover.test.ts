@@ -48,7 +48,7 @@ class Instance implements ScriptRunner {
       random: seededRandom(number),
       store: new RedisStore(this, redisKeys('test')),
       instance: `instance-${number}`,
-      liveInstances: () => 2,
+      liveProcesses: () => 2,
       timeoutMs: TIMEOUT_MS,
       telemetry: {
         ...silentTelemetry,

@@ -78,7 +78,7 @@ class Fixture {
       sharing: 'redis',
       store: new RedisStore(runner, redisKeys('test')),
       instance: `i${seed}`,
-      liveInstances: () => live,
+      liveProcesses: () => live,
       timeoutMs: 50,
       maxKeys: this.maxKeys,
       memory: new CounterMemory(this.memoryBytes),
