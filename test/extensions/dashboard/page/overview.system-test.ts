@@ -1,5 +1,6 @@
 /** The first screen of the dashboard in a real browser, with one instance and with two. */
 import assert from 'node:assert/strict';
+import { hostname } from 'node:os';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
@@ -263,7 +264,9 @@ describe('the overview of the dashboard', () => {
     for (let i = 0; i < 20; i++) await request({ port: busy.port });
 
     await shows(page, '#requests-panel', /throttled \S+ 75%/);
-    await shows(page, '#shares-panel', /2 instances share this limit .* #1 .* #2 .* Together/);
+    await shows(page, '#shares-panel', /2 instances share this limit .*:\d+ .*:\d+ .* Together/);
+    // Instances that share a host have the names that `sluice status --fleet` prints.
+    assert.ok((await textOf(page, '#shares-panel')).includes(`${hostname()}:${busy.adminPort}`));
     assert.ok(await page.isVisible('#shares-panel'));
     assert.equal(await textOf(page, '#fleet-choice'), 'all instances (2)');
 

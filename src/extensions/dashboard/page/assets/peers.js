@@ -28,14 +28,14 @@ export class Peers {
     setText(this.#note, more + discovery);
     const rows = [
       [
-        self.address,
+        titleOf(snapshot, self.address),
         'this instance',
         ago(self.incarnation, at),
         lagOf(snapshot, self.address),
         leadsOf(snapshot, self.address),
       ],
       ...shown.map((peer) => [
-        peer.address,
+        titleOf(snapshot, peer.address),
         stateOf(peer),
         ago(peer.since, at),
         lagOf(snapshot, peer.address),
@@ -88,11 +88,21 @@ function stateOf({ state, clockAheadMs = 0 }) {
 }
 
 /**
+ * Returns the address of an instance, with the name that it has in all other tables.
+ * @param {Snapshot} snapshot
+ * @param {string} address
+ */
+function titleOf({ traffic }, address) {
+  const name = traffic.byInstance.find(({ peerAddress }) => peerAddress === address)?.name;
+  return name === undefined || traffic.instances === 1 ? address : `${address} (${name})`;
+}
+
+/**
  * @param {Snapshot} snapshot
  * @param {string} address
  */
 function lagOf({ traffic }, address) {
-  return lagText(traffic.byInstance.find(({ name }) => name === address)?.eventLoop);
+  return lagText(traffic.byInstance.find(({ peerAddress }) => peerAddress === address)?.eventLoop);
 }
 
 /**
