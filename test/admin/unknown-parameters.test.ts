@@ -56,7 +56,14 @@ describe('an unknown query parameter', () => {
     assert.equal((await running.call({ method: 'PUT', path: `${KEY}?a=1` })).status, 405);
   });
 
-  it('is ignored by GET, because probes and scrapers add their own', async () => {
+  it('is refused by the usage list, which would otherwise bill the wrong period', async () => {
+    await using running = await startAdminOnly();
+    const reply = await running.call({ path: '/v1/limits/api/usage?perod=last' });
+    assert.equal(reply.status, 400);
+    assert.match(problemOf(reply).detail, /perod/);
+  });
+
+  it('is ignored by other GET routes, because probes and scrapers add their own', async () => {
     await using running = await startAdminOnly();
     for (const path of ['/healthz', '/metrics', '/v1/limits']) {
       assert.equal((await running.call({ path: `${path}?a=1` })).status, 200, path);

@@ -37,7 +37,7 @@ it('an outage with more keys than fit into memory causes a warning, and loses no
 
   await redis.restart();
   await eventually('each key has its unit', async () => {
-    const reply = await admin(`/v1/limits/quota/usage?limit=${KEYS}`);
+    const reply = await admin('/v1/limits/quota/usage');
     if (reply.status !== 200) return false;
 
     const { usage } = reply.json() as { usage: { units: number }[] };
