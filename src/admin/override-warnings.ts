@@ -8,15 +8,17 @@ import { HASHED } from '../base/text/key-format.ts';
 import type { Rate } from '../base/vocabulary/rates.ts';
 import { formatRate, parseRate } from '../base/vocabulary/rates.ts';
 import type { Config, KeySource, LimitConfig } from '../config/config.ts';
-import { datedRate, withAlternatives } from '../config/config.ts';
+import { customersOf, datedRate, withAlternatives } from '../config/config.ts';
 import type { Exception } from '../config/lower-limits.ts';
 import { allowsLess, countsOnlyFailures, ignoresCustomers } from '../config/lower-limits.ts';
-import { ownerLookup, teamIn } from '../customers/key-owners.ts';
+import { ownerLookup } from '../customers/key-owners.ts';
 import type { OverrideId, OverrideRecord } from '../customers/records/record.ts';
 import type { PlanNumbers } from '../limiter/compiling/plan.ts';
+import type { SenderPlans } from '../limiter/plans/plan-selector.ts';
 import { hashLong } from '../request/keys/key-hash.ts';
 import { escapeValue } from '../request/keys/key-text.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import { invalid } from './record-checks.ts';
 
 /** The key that gets an override. */
 interface OverriddenKey {
@@ -25,8 +27,35 @@ interface OverriddenKey {
   readonly key: string;
   /** The team of the customer whom the key names. */
   readonly teamOfOwner: string | undefined;
-  /** The plans in the records of its customers. `undefined` stands for a customer without one. */
-  readonly plans: readonly (string | undefined)[];
+  readonly senderPlans: SenderPlans | undefined;
+}
+
+/** Stands for an IP address that depends on the request. Only the override `*` matches it. */
+const ANY_ADDRESS = '';
+
+const MAY_BE_DENIED =
+  'this override has no effect if a pattern in the configuration file denies the key ' +
+  '(Sluice cannot tell that from the hash of the key)';
+
+/**
+ * Checks that a new override would not try to lift a denial in the configuration file.
+ * @param text the key as the operator has written it, which may be a credential
+ * @returns a warning if a hash leaves that open
+ * @throws ProblemError 400 if the file denies the key
+ */
+export function checkNotDenied(
+  limit: string,
+  text: string,
+  { deny }: OverrideRecord,
+  { keys }: AdminDeps,
+): string[] {
+  const isDenied = deny ? 'no' : keys().lookUp(limit, text, [])?.isDeniedByFile;
+  if (isDenied !== 'certainly') return isDenied === 'possibly' ? [MAY_BE_DENIED] : [];
+
+  throw invalid(
+    'an override in the configuration file denies this key, and the admin API cannot lift that',
+    'change or remove it in the overrides setting of the limit',
+  );
 }
 
 /**
@@ -39,36 +68,28 @@ export function overrideWarnings(
   after: OverrideRecord,
   deps: AdminDeps,
 ): string[] {
-  const limit = deps.config().limits.get(name);
+  const config = deps.config();
+  const limit = config.limits.get(name);
+  const lookup = deps.keys().lookUp(name, key, customersOf(config) ?? []);
   // A reload may just have removed the limit.
-  if (limit === undefined) return [];
+  if (limit === undefined || lookup === undefined) return [];
 
-  const overridden = describeKey(limit, key, deps);
+  const teamOfOwner = ownerLookup(limit.key, deps.records)(key)?.team;
+  const overridden = { limit, key, teamOfOwner, senderPlans: lookup.senderPlans };
   const granted = { unlimited: after.unlimited === true, rates: ratesOfRecord(after, limit) };
 
   // The new rates are compared with the lasting ones. An earlier temporary override is ignored,
   // because the operator may be correcting it.
-  const permanent = before?.expires === undefined ? before : undefined;
-  const lasting = possibleRates(limit, key, permanent, overridden.plans, deps).flat();
+  const isPermanent = before !== undefined && before.expires === undefined;
+  const lasting = isPermanent
+    ? [{ ...before, rates: ratesOfRecord(before, limit) }]
+    : lookup.withoutRecord.map(({ numbers }) => numbers);
+  const lastingRates = lasting.flatMap((numbers) => ratesOfPlan(numbers, limit));
 
   return [
-    ...droppedWindows(lasting, granted.rates),
-    ...limitsBeside(limit, deps.config()).flatMap((other) =>
-      lowerRate(other, overridden, granted, deps),
-    ),
+    ...droppedWindows(lastingRates, granted.rates),
+    ...limitsBeside(limit, config).flatMap((other) => lowerRate(other, overridden, granted, deps)),
   ];
-}
-
-function describeKey(limit: LimitConfig, key: string, { records }: AdminDeps): OverriddenKey {
-  const owner = ownerLookup(limit.key, records)(key);
-  const team = teamIn(key, limit.key);
-  const ofTeam = team === undefined ? [] : records.plansOfTeam(team);
-  return {
-    limit,
-    key,
-    teamOfOwner: owner?.team,
-    plans: ofTeam.length > 0 ? ofTeam : [owner?.plan],
-  };
 }
 
 /** Returns one warning if the new rates lack a window of the earlier rates. */
@@ -97,9 +118,9 @@ function lowerRate(
   const key = keyIn(other, overridden);
   if (key === undefined && !ignoresCustomers(other)) return [];
 
-  const record = key === undefined ? undefined : deps.records.overrideOf(other.name, key);
-  const lowerByPlan = possibleRates(other, key, record, overridden.plans, deps).map((rates) =>
-    rates.find((rate) => allowsLess(rate, granted)),
+  const lookup = deps.keys().lookUp(other.name, key ?? ANY_ADDRESS, [], overridden.senderPlans);
+  const lowerByPlan = (lookup?.candidates ?? []).map(({ numbers }) =>
+    ratesOfPlan(numbers, other).find((rate) => allowsLess(rate, granted)),
   );
   const [lower] = lowerByPlan;
   if (lower === undefined || lowerByPlan.includes(undefined)) return [];
@@ -154,34 +175,13 @@ function firstSourceOf({ key }: LimitConfig): KeySource | undefined {
   return key.length === 1 ? key[0]?.[0] : undefined;
 }
 
-/**
- * Returns the lists of rates that a limit may apply to a key. There are several if the plan depends
- * on the request. A list is empty if the key is unlimited or denied.
- *
- * @param key is undefined if it depends on the request
- * @param record the override from the admin API, which takes precedence over everything else
- */
-function possibleRates(
+/** Returns the rates of a plan. The list is empty if its keys are unlimited or denied. */
+function ratesOfPlan(
+  { unlimited, deny, rates = [] }: PlanNumbers,
   limit: LimitConfig,
-  key: string | undefined,
-  record: OverrideRecord | undefined,
-  plans: OverriddenKey['plans'],
-  { keys }: AdminDeps,
-): (readonly Rate[])[] {
-  const ratesOf = ({ unlimited, deny, rates = [] }: PlanNumbers = {}): readonly Rate[] => {
-    if (unlimited || deny) return [];
-    return rates.length === 0 ? limit.rates : rates;
-  };
-  if (record !== undefined) return [ratesOf({ ...record, rates: ratesOfRecord(record, limit) })];
-
-  const inFile = key === undefined ? undefined : keys().configuredOverrideOf(limit.name, key);
-  if (inFile !== undefined) return [ratesOf(inFile)];
-
-  // A claim or a header can name any plan for a customer whose record has none.
-  const fromRequest = limit.plan === undefined ? [] : [...limit.plans.values()];
-  return plans
-    .flatMap((plan) => (plan === undefined ? [undefined, ...fromRequest] : [limit.plans.get(plan)]))
-    .map(ratesOf);
+): readonly Rate[] {
+  if (unlimited || deny) return [];
+  return rates.length === 0 ? limit.rates : rates;
 }
 
 function ratesOfRecord({ rate = [] }: OverrideRecord, limit: LimitConfig): Rate[] {

@@ -13,9 +13,6 @@ const SECOND_MS = 1_000;
 const MINUTE_MS = 60 * SECOND_MS;
 const HOUR_MS = 60 * MINUTE_MS;
 
-/** What the command says if a search finds nothing. */
-export const NO_MATCH = 'no customer and no counter matches';
-
 const MATCHED_BY: Record<SearchMatch['matchedBy'], string> = {
   label: 'label',
   partOfLabel: 'a part of the label',
@@ -94,18 +91,20 @@ export function skippedLine(match: SearchMatch, limit: LimitSummary, reason: str
   );
 }
 
-/** Returns one line for each counter of a quota, and one for its ban. */
+/** Returns one line for each counter of a quota, and for its warning and its ban. */
 export function quotaLines(quota: ClientQuota, { mode }: LimitSummary): string[] {
-  const { counters, bannedMs, plan, overridden, sharedBy, denied } = quota;
+  const { counters, bannedMs, plan, origin, override, sharedBy, warning } = quota;
+  const end = override?.expires && `until ${withoutMilliseconds(override.expires)}`;
   const notes = [
     plan && `, plan ${plan}`,
-    overridden && `, by an override ${overrideText(quota)}`,
+    origin === 'override' && ', by an override in the configuration file',
+    origin === 'record' && `, by an override ${end ?? 'without an end'}`,
     sharedBy && `, shared by its ${sharedBy}`,
   ].filter(Boolean);
 
-  const withoutCounter = denied ? 'denies each request that it applies to' : 'unlimited';
-  const states = counters.length === 0 ? [withoutCounter] : counters.map(counterText);
+  const states = counters.length === 0 ? [textWithoutCounter(quota)] : counters.map(counterText);
   const lines = states.map((state) => state + notes.join(''));
+  if (warning !== undefined) lines.push(warning);
   if (bannedMs === undefined) return lines;
   return [
     ...lines,
@@ -113,11 +112,9 @@ export function quotaLines(quota: ClientQuota, { mode }: LimitSummary): string[]
   ];
 }
 
-function overrideText({ override }: ClientQuota): string {
-  if (override === undefined) return 'in the configuration file';
-
-  const { expires } = override;
-  return expires === undefined ? 'without an end' : `until ${withoutMilliseconds(expires)}`;
+function textWithoutCounter({ origin, denied }: ClientQuota): string {
+  if (origin === 'unknown') return 'plan unknown';
+  return denied ? 'denies each request that it applies to' : 'unlimited';
 }
 
 function counterText(counter: Counter): string {

@@ -1,6 +1,6 @@
 /**
  * `sluice quota`: shows, resets or overrides a client's quota, through a running instance. The
- * instance searches for the client. The argument may be a credential, so it is sent only in the
+ * instance decides which client is meant. The argument may be a credential, so it is sent only in the
  * body of a request, and no message repeats it.
  */
 
@@ -12,25 +12,23 @@ import { parseRate, RATE_HINT } from '../base/vocabulary/rates.ts';
 import { callAdmin } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
+import { checkSearchText, withoutNotes } from './client-argument.ts';
 import { expiryAfter } from './expiry.ts';
 import { print, printError, usageError } from './program.ts';
 import type { QuotaChange } from './quota-changes.ts';
-import { applyChange, certainMatch } from './quota-changes.ts';
-import { findClients } from './quota-search.ts';
+import { applyChange } from './quota-changes.ts';
 import {
   denialLines,
   limitTitle,
   matchLine,
-  NO_MATCH,
   quotaLines,
   skippedLine,
   unknownPlanLines,
 } from './quota-text.ts';
 
-const NO_MATCH_HINT =
-  'check the spelling, and that the record has not expired; ' +
-  'a claim or a team needs its source, as in jwt:sub=42';
-const NO_HISTORY_HINT = 'for the denials of a client that is not registered, see the log';
+const UNUSED =
+  'no customer and no counter matches ' +
+  '(for the denials of a client that is not registered, see the log)';
 
 /** The flags of `sluice quota`. `for` is the duration of the override, such as `1d`. */
 export interface QuotaFlags {
@@ -58,12 +56,15 @@ export async function quotaCommand(typed: string, flags: QuotaFlags): Promise<nu
 
   try {
     const limits = await selectedLimits(admin, flags.limit);
-    const result = await findClients(admin, typed, limits, flags.limit);
+    const text = withoutNotes(typed);
+    const until = change?.kind === 'override' ? change.expires : undefined;
+    const body = { text, limit: flags.limit, until };
+    const result = (await callAdmin(admin, '/v1/search', { method: 'POST', body })) as SearchResult;
+    if (result.matches.length === 0) checkSearchText(text);
+
     if (flags.json) await print(`${escapeControls(JSON.stringify(result))}\n`);
     else await printMatches(result, limits, change);
     checkComplete(result);
-    if (flags.limit !== undefined) checkHasAllParts(result, limits[0], change);
-    checkIsCounted(result);
     if (change === undefined) await checkFound(result, flags);
     else await applyChange(change, admin, result, limits[0]);
     return 0;
@@ -119,7 +120,8 @@ async function printMatches(
   limits: readonly LimitSummary[],
   change: QuotaChange | undefined,
 ): Promise<void> {
-  const toChange = change && certainMatch(result);
+  const toChange =
+    change && result.matches.find(({ client }) => client === result.selected?.client);
   const moment = change?.kind === 'reset' ? ', before the reset' : ', before the change';
   // Similar labels would bury an exact match, and next to a change, they would look changed, too.
   const exact = result.matches.filter(({ matchedBy }) => matchedBy !== 'partOfLabel');
@@ -166,39 +168,9 @@ function checkComplete({ unavailable, lacksRecords }: SearchResult): void {
   }
 }
 
-/** @throws Error if the selected limit has a key with several parts, and no such key matches */
-function checkHasAllParts(
-  { matches }: SearchResult,
-  { name, key }: LimitSummary,
-  change: QuotaChange | undefined,
-): void {
-  const hasQuota = matches.some(({ quotas = [] }) => quotas.length > 0);
-  // The history of a customer is an answer, unless its quota is to be changed.
-  const showsCustomer = change === undefined && matches.some(({ customer }) => customer);
-  if (key.length === 1 || hasQuota || showsCustomer) return;
-
-  throw new Error(
-    `no counter of ${name} matches (its key has the parts ${key.join(' and ')}: write them in ` +
-      'this order with only a comma between them, or copy the key from sluice top)',
-  );
-}
-
-/** @throws Error if no limit counts the named client, and nothing else was found */
-function checkIsCounted({ named, matches }: SearchResult): void {
-  const isOtherClientFound = matches.some(({ client }) => client !== named?.client);
-  // The history of a customer is an answer, even if all limits count by something else.
-  const isCustomer = matches.some(({ customer }) => customer !== undefined);
-  if (named?.counted === false && !isOtherClientFound && !isCustomer) {
-    const [source] = named.client.split('=');
-    throw new Error(
-      `no selected limit counts only by ${source} (sluice top shows the keys of each limit)`,
-    );
-  }
-}
-
 /** @throws Error if nothing matches, unless the text names a client that has merely used nothing */
-async function checkFound({ matches, named }: SearchResult, { json }: QuotaFlags): Promise<void> {
-  if (matches.length > 0) return;
-  if (named === undefined) throw new Error(`${NO_MATCH} (${NO_MATCH_HINT}; ${NO_HISTORY_HINT})`);
-  if (!json) await print(`${NO_MATCH} (${NO_HISTORY_HINT})\n`);
+async function checkFound(result: SearchResult, { json }: QuotaFlags): Promise<void> {
+  if (result.matches.length > 0) return;
+  if (result.selected === undefined) throw new Error(result.reason);
+  if (!json) await print(`${UNUSED}\n`);
 }

@@ -2,6 +2,8 @@
 
 import { formatMoney } from '../base/money.ts';
 import { printable } from '../base/text/printable.ts';
+import type { TitledKey } from '../extensions/dashboard/top-keys/key-titles.ts';
+import { titleOf } from '../extensions/dashboard/top-keys/key-titles.ts';
 
 /** A limit in the response to `GET /v1/limits`. */
 export interface ShownLimit {
@@ -36,17 +38,7 @@ export interface Coverage {
   readonly sampledFrom?: number;
 }
 
-interface TopKey {
-  readonly key: string;
-  /** The key with the values that its limit shows. */
-  readonly name?: string;
-  /** The label in the record of the customer. */
-  readonly label?: string;
-  /** The team in the record of the customer. */
-  readonly team?: string;
-  /** The plan of the limit that applies to the key. */
-  readonly plan?: string;
-  readonly overridden?: boolean;
+interface TopKey extends TitledKey {
   readonly count: number;
   /** It is only set in the list of denied keys. */
   readonly banned?: boolean;
@@ -177,37 +169,6 @@ function rowsOf(busiest: readonly TopKey[], throttled: readonly TopKey[]): Row[]
     ...busiest.map((entry) => rowOf(entry, entry.count)),
     ...others.map((entry) => rowOf(entry, undefined)),
   ];
-}
-
-/** Returns the name or the ID of a key, followed by its customer and its plan. */
-function titleOf(entry: TopKey): string {
-  const { label, team, plan, overridden } = entry;
-  const literal = nameOf(entry);
-  const notes = [
-    label ?? (team && `team ${team}`),
-    plan && `plan ${plan}`,
-    overridden && 'override',
-  ].filter(Boolean);
-  return notes.length === 0 ? literal : `${literal} (${notes.join(', ')})`;
-}
-
-function nameOf({ key, name = key }: TopKey): string {
-  // A key that an operator copies to `sluice block` must not become a pattern.
-  return name.replaceAll('*', '%2A');
-}
-
-/** Returns the keys that the table shows as this text, with or without their notes. */
-export function keysShownAs(text: string, top: Top): string[] {
-  // On a narrow screen, `…` replaces the start of a source.
-  const [start = '', end = ''] = text.split('…');
-  const hasShortSource = end.includes('=');
-  const isShownAs = (shown: string): boolean =>
-    shown === text || (hasShortSource && shown.startsWith(start) && shown.endsWith(end));
-
-  const entries = [...top.requested, ...top.denied, ...top.used, ...(top.upstreamMs ?? [])];
-  return entries
-    .filter((entry) => [nameOf(entry), titleOf(entry)].map(printable).some(isShownAs))
-    .map(({ key }) => key);
 }
 
 /** Describes what a limit counts by, such as `ip (IPv4 /24)`. */

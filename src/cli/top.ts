@@ -40,7 +40,7 @@ interface LimitTop {
 }
 
 /** The number of keys that are requested for each limit. */
-export const MAX_KEYS = 100;
+const MAX_KEYS = 100;
 /** The number of keys that are printed for each limit without a terminal. */
 const PRINTED_KEYS = 10;
 /** An instance waits up to 1.5 heartbeat intervals for others: 16 s in a fleet of 10,000. */

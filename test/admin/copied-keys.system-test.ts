@@ -193,9 +193,11 @@ describe('a key with a long source', () => {
     assert.match(screen, / ….*nameidentifier=ada$/m);
 
     await button('param:id=7').click();
+    await page.waitForSelector('#client-quota li');
     assert.equal(await page.inputValue('#c-client'), '');
     await page.click('#client-close');
     await button(SHORT_HASH).click();
+    await page.waitForSelector('#client-quota li');
     await page.click('[data-list=blocked]');
     await eventually(
       'the block',

@@ -67,8 +67,6 @@ describe('records', () => {
         reset: fail,
         remainingBanMs: fail,
         quotaOf: fail,
-        planOrOverrideOf: fail,
-        isDenied: () => false,
         endBan: fail,
         endBans,
       },

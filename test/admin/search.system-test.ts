@@ -192,6 +192,41 @@ describe('the search for a client', () => {
     assert.deepEqual((await search(app, 'header:x-api-key=127.0.0.1')).matches, []);
   });
 
+  it('selects a team before a label, but not before the key of a stranger', async () => {
+    await using app = await start({ api: { key: 'customer:team|header:x-api-key', rate: '5/1h' } });
+    await call(app, 'PUT', '/v1/customers/ada', { label: 'Ada', team: 'acme' });
+    await call(app, 'PUT', '/v1/customers/bob', { label: 'acme', team: 'other' });
+    assert.equal((await search(app, 'acme')).selected?.client, 'customer:team=acme');
+
+    await status(app, { 'x-api-key': 'acme' });
+    const { selected, reason = '' } = await search(app, 'acme');
+    assert.equal(selected, undefined);
+    assert.match(reason, /not certain/);
+  });
+
+  it('selects a hash or an ID, although a stranger is shown under that text', async () => {
+    await using app = await start({
+      api: { key: 'header:x-api-key', rate: '5/1h' },
+      agent: { key: 'header:user-agent', rate: '5/1h' },
+    });
+    await call(app, 'PUT', '/v1/customers/ada', { label: 'Ada' });
+
+    for (const text of [hashText('ada'), 'header:x-api-key=ada']) {
+      await status(app, { 'user-agent': text });
+      assert.equal((await search(app, text)).selected?.customer?.label, 'Ada', text);
+    }
+  });
+
+  it('gives the path of an override for a key that is also a label', async () => {
+    const limits = { api: { key: ['header:x-api-key', 'method'], rate: '5/1h' } };
+    await using app = await start(limits);
+    await status(app, { 'x-api-key': 'ada' });
+
+    const [quota] = (await search(app, 'ada,GET')).selected?.quotas ?? [];
+    await call(app, 'PUT', quota?.overridePath ?? '', { deny: true });
+    assert.equal(await status(app, { 'x-api-key': 'ada' }), 403);
+  });
+
   it('sends no plain key to Redis, and reports an outage instead of no match', async () => {
     await using redis = await startRedis();
     await using app = await start(

@@ -3,14 +3,16 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { startShop } from '../support/instances/shop.ts';
+import { startRedis } from '../support/servers/redis.ts';
 
 const DAY_MS = 86_400_000;
 const OVERRIDE = '/v1/limits/api/overrides/secret';
 const RAISE = ['--limit', 'api', '--rate', '3/1h', '--for', '1d'];
 const REMOVE = ['--limit', 'api', '--remove-override'];
 
-async function start(api: object = {}) {
+async function start(api: object = {}, settings: object = {}) {
   const shop = await startShop({
+    ...settings,
     customers: 'header:x-api-key',
     routes: [{ respond: {}, limits: ['api', 'address'] }],
     limits: {
@@ -103,6 +105,78 @@ describe('sluice quota --rate', () => {
     }
     assert.match((await shop.quota('ACME Corp', ...RAISE)).stderr, /nothing was changed.*denies/);
     assert.deepEqual([await shop.allowed('partner'), await shop.allowed()], [2, 0]);
+  });
+
+  it('says that a pattern may apply to a label, and never prints the pattern', async () => {
+    await using shop = await start({ overrides: [{ key: 'sec*', rate: '2/1h' }] });
+    assert.match((await shop.quota('secret', ...RAISE)).stderr, /nothing was changed.*file/);
+
+    const { code, stdout, stderr } = await shop.quota('ACME Corp', ...RAISE);
+    assert.equal(code, 0);
+    assert.match(stdout, /plan unknown/);
+    assert.match(stderr, /warning: an override in the configuration file may apply/);
+    assert.doesNotMatch(stdout + stderr, /sec\*/);
+    assert.equal(await shop.allowed(), 3);
+  });
+
+  it('does not lift a denial in the file, and says so', async () => {
+    await using shop = await start({ overrides: [{ key: 'sec*', deny: true }] });
+    const refused = await shop.admin('PUT', OVERRIDE, { unlimited: true });
+    assert.equal(refused.status, 400);
+    assert.match(refused.text(), /configuration file denies this key/);
+
+    assert.match((await shop.quota('ACME Corp', ...RAISE)).stderr, /has no effect if .* denies/);
+    assert.equal(await shop.allowed(), 0);
+    assert.match((await shop.quota('secret')).stdout, /denies each request.*configuration file/);
+  });
+
+  it('admits a client although a final * denies all others', async () => {
+    const overrides = [
+      { key: 'listed', rate: '2/1h' },
+      { key: '*', deny: true },
+    ];
+    await using shop = await start({ overrides });
+
+    const raised = await shop.quota('ACME Corp', ...RAISE);
+    assert.deepEqual([raised.code, raised.stderr], [0, '']);
+    assert.deepEqual([await shop.allowed(), await shop.allowed('other')], [3, 0]);
+  });
+
+  it('changes a team whose name has a *, and no other team', async () => {
+    await using shop = await start({ key: 'customer:team' });
+    await shop.admin('PUT', '/v1/customers/star', { team: 'ac*' });
+
+    assert.equal((await shop.quota('ac*', ...RAISE)).code, 0);
+    assert.deepEqual([await shop.allowed('star'), await shop.allowed()], [3, 1]);
+  });
+
+  it('lists a customer and the stranger who has sent its name, with IDs that work', async () => {
+    await using shop = await start();
+    await Promise.all([shop.allowed('acme'), shop.allowed('ACME Corp')]);
+
+    for (const name of ['acme', 'ACME Corp']) {
+      for (const flags of [RAISE, ['--limit', 'api', '--reset']]) {
+        const { code, stdout, stderr } = await shop.quota(name, ...flags);
+        assert.equal(code, 1);
+        assert.match(stdout, /^2 clients match/);
+        assert.match(stderr, /not certain which client/);
+      }
+    }
+    assert.deepEqual([await shop.allowed('acme'), await shop.allowed('ACME Corp')], [0, 0]);
+
+    const [id = ''] = /^\S+(?= \(ACME Corp)/m.exec((await shop.quota('acme')).stdout) ?? [];
+    assert.equal((await shop.quota(id, ...RAISE)).code, 0);
+    assert.equal(await shop.allowed(), 3);
+  });
+
+  it('changes nothing while the instance lacks the records', async () => {
+    await using redis = await startRedis();
+    await redis.kill9();
+    await using shop = await start({ sharing: 'local' }, { redis: { url: redis.url } });
+
+    const { code, stderr } = await shop.quota('header:x-api-key=secret', ...RAISE);
+    assert.equal(code, 1);
+    assert.match(stderr, /nothing was changed, because .* has not received the records/);
   });
 
   it('says that the whole team gets the rate', async () => {

@@ -5,6 +5,7 @@ import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { problems } from '../openapi-problems.ts';
 import { LimitName } from '../schemas.ts';
+import type { TopKeySearch } from '../search/client-search.ts';
 import { ClientSearch } from '../search/client-search.ts';
 import { SearchResultSchema } from '../search/search-schema.ts';
 import { unknownLimit } from './limit-routes.ts';
@@ -18,12 +19,26 @@ const Search = Type.Object(
       maxLength: 8192,
     }),
     limit: Type.Optional(LimitName),
+    key: Type.Optional(
+      Type.String({
+        description:
+          'Selects exactly this key of `limit`, as `GET /v1/top` lists it. `text` then only ' +
+          'serves to learn more about the key, if it is the plain value behind its hash.',
+        maxLength: 8192,
+      }),
+    ),
+    until: Type.Optional(
+      Type.String({
+        description: 'The end of a planned override, for `refusal`. By default, it has no end.',
+        format: 'date-time',
+      }),
+    ),
   },
   { additionalProperties: false },
 );
 
 /** Adds `POST /v1/search`. */
-export function searchRoutes(app: AdminApp, deps: AdminDeps): void {
+export function searchRoutes(app: AdminApp, deps: AdminDeps, topKeys: TopKeySearch): void {
   app.post(
     '/v1/search',
     {
@@ -38,13 +53,18 @@ export function searchRoutes(app: AdminApp, deps: AdminDeps): void {
       },
     },
     ({ body }) => {
-      const { limit } = body;
+      const { limit, key, until } = body;
       const text = body.text.trim();
       if (text === '') throw new ProblemError({ status: 400, detail: 'text is empty' });
       if (limit !== undefined && !deps.config().limits.has(limit)) {
         throw new ProblemError(unknownLimit(limit, deps));
       }
-      return new ClientSearch(deps, limit).find(text);
+      if (key !== undefined && limit === undefined) {
+        throw new ProblemError({ status: 400, detail: 'key needs limit' });
+      }
+
+      const search = new ClientSearch(deps, topKeys, { limit, until });
+      return key === undefined ? search.find(text) : search.findKey(key, text);
     },
   );
 }

@@ -31,6 +31,8 @@ export type PlanOrigin =
 /** The rates that apply to a key: those of the limit, of an override, or of a customer's plan. */
 export interface Plan {
   readonly origin: PlanOrigin;
+  /** The numbers that replace those of the limit, as they are configured. */
+  readonly numbers: PlanNumbers;
   /** If it is set, the key is denied for this reason, regardless of its usage. */
   readonly block: 'blocked-key' | 'unverified-token' | undefined;
   /** At least one rate, or `undefined` if the key is unlimited or blocked. */
@@ -130,6 +132,7 @@ function planOf(
   if (block !== undefined || numbers.unlimited === true) {
     return {
       origin,
+      numbers,
       block,
       rates: undefined,
       preflightRates: undefined,
@@ -153,7 +156,17 @@ function planOf(
     plannedRate(config, preflightPolicy(policy, PREFLIGHT_SHARE_FACTOR), item, 'share'),
   );
   const policyField = rates.map(({ item }) => item.policy).join(', ');
-  return { origin, block, rates, preflightRates, preflightShares, policyField, total, priority };
+  return {
+    origin,
+    numbers,
+    block,
+    rates,
+    preflightRates,
+    preflightShares,
+    policyField,
+    total,
+    priority,
+  };
 }
 
 function policiesOf(

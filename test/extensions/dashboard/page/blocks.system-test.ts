@@ -208,6 +208,7 @@ describe('blocks on the dashboard', () => {
       await page.click('#client-reset');
       await eventually('the quota is reset', async () => (await status()) === 200);
 
+      await page.waitForSelector('#client-quota li');
       await page.fill('#c-rate', '100/1h');
       await page.click('#rate-set');
       await page.waitForSelector('#rate-state:has-text("Override")');

@@ -79,6 +79,31 @@ describe('clients on the dashboard', () => {
     await expectText(page, '#client-error', /often/);
   });
 
+  it('replaces neither an override of the file nor one that lasts longer', async () => {
+    const overrides = [{ key: '/agreed', rate: '9/1h' }];
+    await using app = await startWith({ key: 'path', rate: '2/1h', overrides });
+    for (const path of ['/agreed', '/a*']) await request({ port: app.port, path });
+    await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
+    const { page } = watched;
+    const setRate = async (hours: string): Promise<void> => {
+      await expectText(page, '#client-quota', /left/);
+      await page.fill('#c-rate', '3/1h');
+      await page.selectOption('#c-rate-hours', hours);
+      await page.click('#rate-set');
+    };
+
+    await page.click('#limit .key[title="/agreed"]');
+    await setRate('1');
+    await expectText(page, '#client-error', /Nothing was changed.*configuration file/);
+    await page.click('#client-close');
+
+    await page.click('#limit .key[title="/a*"]');
+    await setRate('24');
+    await expectText(page, '#rate-state', /^Override: 3\/1h/);
+    await setRate('1');
+    await expectText(page, '#client-error', /Nothing was changed.*lasts longer/);
+  });
+
   it('shows a ban, and ends it by a reset', async () => {
     await using app = await startWith({ rate: '1/1h', ban: '2h' });
     await send(app, 'ada', 3);
@@ -150,7 +175,7 @@ describe('clients on the dashboard', () => {
 
     await page.click('#limit .key');
     await expectText(page, '#client-quota', /of 8 left/);
-    assert.equal(await page.inputValue('#c-client'), `header:x-api-key=${hashText('ada')}`);
+    assert.equal(await page.inputValue('#c-client'), `credential=${hashText('ada')}`);
     await page.press('#c-reason', 'Enter');
     await page.fill('#c-rate', '2');
     await page.click('#rate-set');
@@ -167,6 +192,7 @@ describe('clients on the dashboard', () => {
 
     await page.click('#limit .key');
     assert.equal(await textOf(page, '#client-id'), 'api: 127.0.0.0/24');
+    await expectText(page, '#client-quota', /4 of 5 left/);
     assert.equal(await page.inputValue('#c-client'), '');
   });
 

@@ -283,6 +283,7 @@ describe('the dashboard', () => {
     );
     await page.keyboard.press('Escape');
     await page.locator('#throttled button', { hasText: 'Alice' }).click();
+    await page.waitForSelector('#client-quota li');
     await page.fill('#c-reason', 'scraping');
     await page.click('#client-form [data-list=blocked]');
     await openView(page, 'Clients');

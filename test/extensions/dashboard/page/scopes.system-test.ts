@@ -88,6 +88,7 @@ describe('scopes on the dashboard', () => {
     assert.deepEqual(await buttonsIn(page, LISTS), ['Add…', 'Remove ip=192.0.2.7']);
     assert.deepEqual(await buttonsIn(page, '#client'), ['Close', 'Block']);
 
+    await page.waitForSelector('#client-quota li');
     await page.click('[data-list=blocked]');
     await page.waitForSelector('#client', { state: 'hidden' });
     assert.equal((await request({ port: app.port, headers: { 'x-api-key': 'ada' } })).status, 403);

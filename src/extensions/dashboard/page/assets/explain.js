@@ -233,6 +233,20 @@ export function stateItems({ counters, bannedMs }, mode) {
   return [el('li', {}, ban), ...items];
 }
 
+/**
+ * Lists what a search has found out about a quota.
+ * @param {import('../../../../admin/search/search-schema.ts').ClientQuota} quota
+ * @param {string} mode
+ */
+export function quotaItems(quota, mode) {
+  const { counters, origin, denied, warning } = quota;
+  const items = stateItems(/** @type {KeyState} */ (quota), mode);
+  if (counters.length === 0 && origin !== 'unknown') {
+    items.push(el('li', {}, denied ? 'Denies each request that it applies to' : 'Unlimited'));
+  }
+  return warning === undefined ? items : [...items, el('li', {}, `Note: ${warning}.`)];
+}
+
 /** @param {UsedCounter} counter */
 function usedItem({ used, window, currency }) {
   const amount = currency === undefined ? count(used) : money(used);

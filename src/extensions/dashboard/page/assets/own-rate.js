@@ -5,7 +5,7 @@ import { untilText } from './format.js';
 
 /** @typedef {import('../../../../admin/schemas.ts').LimitSummary} Limit */
 /** @typedef {import('../../../../customers/records/record.ts').OverrideRecord} Override */
-/** @typedef {import('./explain.js').Counter} Counter */
+/** @typedef {import('../../../../admin/search/search-schema.ts').ClientQuota} Quota */
 
 /** Separates rates. A comma without a space can be part of a number. */
 const BETWEEN_RATES = /,\s+|(?<!\s)\s+and\s+/;
@@ -21,11 +21,20 @@ export class OwnRate {
   #path = '';
   #isConcurrency = false;
 
-  /** @param {(change: () => Promise<unknown>) => void} apply runs a change, and shows its result */
-  constructor(apply) {
+  /**
+   * @param {(change: () => Promise<unknown>) => void} apply runs a change, and shows its result
+   * @param {(until?: string) => Promise<Quota>} read asks the instance about the key, and about an
+   *   override that ends at this time
+   */
+  constructor(apply, read) {
     this.#form.addEventListener('submit', (event) => {
       event.preventDefault();
-      apply(() => callApi(this.#path, this.#override(), 'PUT'));
+      apply(async () => {
+        const override = this.#override();
+        const { refusal, overridePath } = await read(override.expires);
+        if (refusal !== undefined) throw new Error(`Nothing was changed, because ${refusal}.`);
+        return callApi(overridePath, override, 'PUT');
+      });
     });
     this.#remove.addEventListener('click', () => {
       apply(async () => {
@@ -39,10 +48,8 @@ export class OwnRate {
   /**
    * Empties the form for another key.
    * @param {Limit} limit
-   * @param {string} key
    */
-  open({ name, max, rates, mode }, key) {
-    this.#path = `/v1/limits/${encodeURIComponent(name)}/overrides/${encodeURIComponent(key)}`;
+  open({ max, rates, mode }) {
     this.#isConcurrency = max !== undefined;
 
     this.#form.reset();
@@ -56,16 +63,15 @@ export class OwnRate {
 
   /**
    * Shows the override, and offers the numbers that apply now unless the user has typed others.
-   * @param {readonly Counter[]} counters
-   * @param {Override | undefined} override
+   * @param {Quota} quota
    */
-  show(counters, override) {
+  show({ counters, override, overridePath }) {
+    this.#path = overridePath;
     this.#remove.hidden = override === undefined;
     setText(this.#state, override === undefined ? '' : overrideText(override));
 
-    const quotas = counters.filter((counter) => 'limit' in counter);
-    const current = quotas.map(({ policy, limit }) =>
-      this.#isConcurrency ? limit : policy.split(' ')[0],
+    const current = counters.flatMap(
+      ({ policy, limit }) => (this.#isConcurrency ? limit : policy?.split(' ')[0]) ?? [],
     );
     if (this.#rate.value === '') this.#rate.value = current.join(', ');
   }

@@ -5,7 +5,7 @@
 import { callApi } from './api.js';
 import { openClient } from './client.js';
 import { byId, el, setText } from './dom.js';
-import { stateItems } from './explain.js';
+import { quotaItems } from './explain.js';
 import { plural, utcText } from './format.js';
 
 /** @typedef {import('../../../../admin/schemas.ts').LimitSummary} Limit */
@@ -150,24 +150,25 @@ function select(client) {
 function quotaSection(name, quota, limit) {
   const notes = [
     quota.plan && `plan ${quota.plan}`,
-    quota.overridden && 'override',
+    ['override', 'record'].includes(quota.origin) && 'override',
     quota.sharedBy && `shared by its ${quota.sharedBy}`,
     limit.mode === 'shadow' && 'shadow mode',
     limit.sharing === 'local' && 'this instance only',
   ].filter(Boolean);
   const title = el('p', {}, el('strong', {}, limit.name), ...notes.map((note) => ` · ${note}`));
 
-  const items = stateItems(/** @type {import('./explain.js').KeyState} */ (quota), limit.mode);
-  if (quota.counters.length === 0) {
-    items.push(el('li', {}, quota.denied ? 'Denies each request that it applies to' : 'Unlimited'));
-  }
-
   const open = button('Details…', `${name} in ${limit.name}`, () => {
-    openClient(quota.sharedBy ? `${name} and its ${quota.sharedBy}` : name, limit, quota.key);
+    openClient(
+      quota.sharedBy ? `${name} and its ${quota.sharedBy}` : name,
+      limit,
+      quota.key,
+      lastText,
+    );
     // The user may reset the quota or block the client in the dialog.
     byId('client').addEventListener('close', () => void search(lastText), { once: true });
   });
   const head = el('div', { class: 'head' }, title, open);
+  const items = quotaItems(quota, limit.mode);
   return el('div', { class: 'quota' }, head, el('ul', { class: 'counters' }, ...items));
 }
 
