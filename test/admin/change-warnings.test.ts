@@ -94,6 +94,13 @@ describe('an override that another limit keeps from taking effect', () => {
     assert.equal(await shop.putOverride('key', 'secret', { rate: '500/1m' }), '');
   });
 
+  it('is not compared with a limit whose exception may cover the client', async () => {
+    const address = { ...PER_ADDRESS, except: { method: 'GET' } };
+    await using shop = await start({ key: PER_KEY, address });
+
+    assert.equal(await shop.putOverride('key', 'secret', { rate: '500/1m' }), '');
+  });
+
   it('is compared with limits on failures if it counts failures itself', async () => {
     await using shop = await start({ failures: FAILURES, attackers: FAILURES });
 
@@ -186,6 +193,15 @@ describe('a customer that conflicts with another one', () => {
     assert.match(await shop.putCustomer('b', { team }), /different plans: no plan and pro/);
     assert.equal(await shop.warningOf('PATCH', '/v1/customers/b', { label: 'Second' }), '');
     assert.equal(await shop.warningOf('PATCH', '/v1/customers/b', { plan: 'pro' }), '');
+  });
+
+  it('gets a warning when it changes its plan, and the rest of its team does not', async () => {
+    await using shop = await start({ monthly: MONTHLY });
+    await shop.putCustomer('a', { team: 'acme' });
+    await shop.putCustomer('b', { team: 'acme' });
+
+    const warning = await shop.warningOf('PATCH', '/v1/customers/b', { plan: 'pro' });
+    assert.match(warning, /team acme have different plans: no plan and pro/);
   });
 
   it('may have its own plan if no limit counts by team', async () => {

@@ -120,6 +120,13 @@ describe('the error for a typo beside a literal secret', () => {
       assert.doesNotMatch(errors, /hunter/);
     });
   }
+
+  it('does not quote an API key of only 12 characters in place of a setting', () => {
+    const override = `{ key: a, live_${SHORT}: 5/1m }`;
+    const errors = errorsOf(`limits: { a: { rate: 1/1m, overrides: [${override}] } }`).join('\n');
+    assert.match(errors, /^f:1:50: unknown key/);
+    assert.doesNotMatch(errors, /hunter/);
+  });
 });
 
 describe('the error for a typo in an ordinary setting', () => {

@@ -34,7 +34,7 @@ class Fixture {
   readonly health: Record<NodeName, 'up' | 'down' | 'hung'> = { a: 'up', b: 'up' };
   /** Redis runs the next call of this script, but the connection breaks before the reply. */
   losesReplyTo: string | undefined;
-  /** Whether Redis runs calls, but their replies never arrive. */
+  /** Whether Redis runs calls, but withholds their replies. */
   withholdsReplies = false;
   /** The number of uncertain charges in the metric, by reason. */
   readonly uncertain: Record<string, number> = {};
@@ -43,6 +43,9 @@ class Fixture {
   readonly #clock = new VirtualClock(472_223 * HOUR);
   readonly #data = new RedisData(() => this.#clock.now());
   readonly #hungCalls: ((error: Error) => void)[] = [];
+  readonly #withheldReplies: (() => void)[] = [];
+  /** The server that is the primary of each node. */
+  readonly #primaries: Record<NodeName, string> = { a: 'a', b: 'b' };
   readonly #store = new RedisStore(this.#runner(), redisKeys('test'));
   #lastClient = 0;
 
@@ -82,7 +85,7 @@ class Fixture {
     const nodeOf = (slot: number): NodeName => (slot % 2 === 0 ? 'a' : 'b');
     return {
       slotOf: hashSlot,
-      nodeOf,
+      nodeOf: (slot) => this.#primaries[nodeOf(slot)],
       onReconnect: () => {},
       together: (send) => send(),
       run: async (script, keys, args) => {
@@ -93,7 +96,12 @@ class Fixture {
         }
 
         const reply = this.#data.run(script, keys, args);
-        if (this.withholdsReplies) return new Promise((_, reject) => this.#hungCalls.push(reject));
+        if (this.withholdsReplies) {
+          return new Promise((resolve, reject) => {
+            this.#withheldReplies.push(() => resolve(reply));
+            this.#hungCalls.push(reject);
+          });
+        }
         if (script.name !== this.losesReplyTo) return reply;
         this.losesReplyTo = undefined;
         throw CLOSED;
@@ -141,6 +149,16 @@ class Fixture {
   async breakConnections(): Promise<void> {
     for (const reject of this.#hungCalls.splice(0)) reject(CLOSED);
     await this.pass(1);
+  }
+
+  /** Promotes the replica of a node. The writes of the last `lagMs` are lost, on both nodes. */
+  failOver(node: NodeName, lagMs: number): void {
+    this.#data.undoSince(this.#clock.now() - lagMs);
+    this.#primaries[node] = `replica of ${node}`;
+  }
+
+  sendWithheldReplies(): void {
+    for (const send of this.#withheldReplies.splice(0)) send();
   }
 
   async pass(ms: number): Promise<void> {
@@ -334,6 +352,27 @@ describe('while a refund to a node is overdue', () => {
 
     fixture.strategy.settle(client, decision, 0);
     await fixture.pass(1);
+    assert.equal(await fixture.charged(client), 0);
+  });
+});
+
+describe('a permit whose release has timed out', () => {
+  it('is free after a failover, although only the old primary has released it', async () => {
+    const fixture = await Fixture.start();
+    const policy: Policy = { algorithm: 'concurrency', limit: LIMIT, permitTtlMs: HOUR };
+    const client = fixture.clientOn('a', policy);
+    const decision = await fixture.allow(client);
+    await fixture.pass(TIMEOUT_MS);
+
+    fixture.withholdsReplies = true;
+    fixture.strategy.settle(client, decision, 0);
+    await fixture.pass(2 * TIMEOUT_MS);
+    fixture.withholdsReplies = false;
+    fixture.failOver('a', 2 * TIMEOUT_MS);
+    assert.equal(await fixture.charged(client), 1);
+
+    fixture.sendWithheldReplies();
+    await fixture.pass(1_000);
     assert.equal(await fixture.charged(client), 0);
   });
 });
