@@ -49,7 +49,10 @@ export function checkNotDenied(
   { deny }: OverrideRecord,
   { keys }: AdminDeps,
 ): string[] {
-  const isDenied = deny ? 'no' : keys().lookUp(limit, text, [])?.isDeniedByFile;
+  // An override that denies the key lifts nothing.
+  if (deny) return [];
+
+  const isDenied = keys().lookUp(limit, text, [])?.isDeniedByFile;
   if (isDenied !== 'certainly') return isDenied === 'possibly' ? [MAY_BE_DENIED] : [];
 
   throw invalid(

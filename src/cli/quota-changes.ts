@@ -39,6 +39,15 @@ export async function applyChange(
     throw new Error(`${refused} ${limit.name} does not count by this client alone`);
   }
 
+  const labeled = matches.find(
+    (each) => each.matchedBy === 'label' && each.client !== match.client,
+  );
+  if (labeled !== undefined) {
+    printError(
+      `warning: the name is also the label of ${labeled.client}, but means ${match.client}`,
+    );
+  }
+
   const target = { admin, limit, match, quota };
   if (change.kind === 'reset') return reset(target);
   if (change.kind === 'removal') return removeOverride(target);

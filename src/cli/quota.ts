@@ -1,7 +1,7 @@
 /**
  * `sluice quota`: shows, resets or overrides a client's quota, through a running instance. The
- * instance decides which client is meant. The argument may be a credential, so it is sent only in the
- * body of a request, and no message repeats it.
+ * instance decides which client is meant. The argument may be a credential, so it is sent only in
+ * the body of a request, and no message repeats it.
  */
 
 import type { LimitSummary } from '../admin/schemas.ts';
@@ -120,8 +120,7 @@ async function printMatches(
   limits: readonly LimitSummary[],
   change: QuotaChange | undefined,
 ): Promise<void> {
-  const toChange =
-    change && result.matches.find(({ client }) => client === result.selected?.client);
+  const toChange = change && result.selected;
   const moment = change?.kind === 'reset' ? ', before the reset' : ', before the change';
   // Similar labels would bury an exact match, and next to a change, they would look changed, too.
   const exact = result.matches.filter(({ matchedBy }) => matchedBy !== 'partOfLabel');

@@ -217,7 +217,27 @@ describe('the search for a client', () => {
     }
   });
 
-  it('gives the path of an override for a key that is also a label', async () => {
+  it('selects nobody if a key fits a label without its accents', async () => {
+    await using app = await start({ api: { key: 'header:x-api-key', rate: '5/1h' } });
+    await call(app, 'PUT', '/v1/customers/ada', { label: 'Café Ltd' });
+    await status(app, { 'x-api-key': 'Cafe' });
+
+    const { matches, selected } = await search(app, 'Cafe');
+    assert.deepEqual([matches.length, selected], [2, undefined]);
+  });
+
+  it('matches patterns against the plain parts of a key', async () => {
+    const overrides = [{ key: 'service-*,GET', rate: '9/1h' }];
+    const key = ['header:x-api-key', 'method'];
+    await using app = await start({ api: { key, rate: '5/1h', overrides } });
+    await status(app, { 'x-api-key': 'service-1' });
+
+    const [quota] = (await search(app, 'service-1,GET')).selected?.quotas ?? [];
+    assert.deepEqual([quota?.origin, quota?.warning], ['override', undefined]);
+    assert.doesNotMatch(JSON.stringify(quota), /service/);
+  });
+
+  it('gives the path of an override for a key that has several parts', async () => {
     const limits = { api: { key: ['header:x-api-key', 'method'], rate: '5/1h' } };
     await using app = await start(limits);
     await status(app, { 'x-api-key': 'ada' });

@@ -139,7 +139,8 @@ describe('sluice quota --rate', () => {
 
     const raised = await shop.quota('ACME Corp', ...RAISE);
     assert.deepEqual([raised.code, raised.stderr], [0, '']);
-    assert.deepEqual([await shop.allowed(), await shop.allowed('other')], [3, 0]);
+    assert.equal((await shop.quota('typo', ...RAISE)).code, 1);
+    assert.deepEqual([await shop.allowed(), await shop.allowed('typo')], [3, 0]);
   });
 
   it('changes a team whose name has a *, and no other team', async () => {
@@ -167,6 +168,15 @@ describe('sluice quota --rate', () => {
     const [id = ''] = /^\S+(?= \(ACME Corp)/m.exec((await shop.quota('acme')).stdout) ?? [];
     assert.equal((await shop.quota(id, ...RAISE)).code, 0);
     assert.equal(await shop.allowed(), 3);
+  });
+
+  it('says so if a team or an address has won over the label of a customer', async () => {
+    await using shop = await start({ key: 'customer:team' });
+    await shop.admin('PUT', '/v1/customers/other', { label: 'acme', team: 'blue' });
+
+    const { stdout, stderr } = await shop.quota('acme', ...RAISE);
+    assert.match(stdout, /^customer:team=acme, /);
+    assert.match(stderr, /warning: the name is also the label of credential=/);
   });
 
   it('changes nothing while the instance lacks the records', async () => {

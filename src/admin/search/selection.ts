@@ -19,7 +19,7 @@ const NO_MATCH =
 
 /** What a search knows in addition to its matches. */
 interface SearchFacts {
-  /** The client that the text names as an IP address or as `source=value`, even if it is unknown. */
+  /** The client that the text names by an IP address or `source=value`, even an unknown one. */
   readonly named: SearchMatch | undefined;
   readonly lacksRecords: boolean;
 }
@@ -96,9 +96,10 @@ export function whyNotChangeable(
   }
   if (record === undefined) return undefined;
   if (record.deny) return 'this client has an override that denies its requests';
+  if (until === undefined) return undefined;
   if (record.expires === undefined) return 'this client has an override without an end';
 
-  const lastsLonger = until !== undefined && Date.parse(record.expires) > Date.parse(until);
+  const lastsLonger = Date.parse(record.expires) > Date.parse(until);
   return lastsLonger ? 'this client has an override that lasts longer' : undefined;
 }
 

@@ -31,9 +31,11 @@ export class OwnRate {
       event.preventDefault();
       apply(async () => {
         const override = this.#override();
-        const { refusal, overridePath } = await read(override.expires);
-        if (refusal !== undefined) throw new Error(`Nothing was changed, because ${refusal}.`);
-        return callApi(overridePath, override, 'PUT');
+        const { refusal, origin, overridePath } = await read(override.expires);
+        if (refusal === undefined) return callApi(overridePath, override, 'PUT');
+
+        const hint = origin === 'record' ? ' To replace it, remove it first.' : '';
+        throw new Error(`Nothing was changed, because ${refusal}.${hint}`);
       });
     });
     this.#remove.addEventListener('click', () => {
