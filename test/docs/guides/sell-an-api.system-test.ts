@@ -185,8 +185,10 @@ for (const { title, text } of readStepsFrom('Set a monthly quota', GUIDE)) {
     });
 
     it('bills client errors and clients that leave, but no server errors', async () => {
+      let respondLate = (): unknown => assert.fail('the API has no request');
       await using shop = await startShop(text, (message, response) => {
-        if (message.url !== '/hang') respondWithStatus(message, response);
+        if (message.url === '/hang') respondLate = () => response.end();
+        else respondWithStatus(message, response);
       });
       const { app, server } = shop;
       await register(app, 'abc', PRO);
@@ -196,6 +198,7 @@ for (const { title, text } of readStepsFrom('Set a monthly quota', GUIDE)) {
         connection.write(formatRequest({ port: app.port, path: '/hang', headers }));
         await eventually('the API has the request', () => server.requests === 1);
       }
+      respondLate();
       for (const status of [200, 302, 404, 500, 503]) {
         assert.equal((await call(app, 'abc', `/${status}`)).status, status);
       }

@@ -48,6 +48,8 @@ export interface SharingTraffic {
 
 /** The traffic of one instance. Everything except `history` covers the last minute. */
 export interface TrafficSummary {
+  /** The address by which peers know the instance, if it has peers. */
+  readonly peerAddress?: string | undefined;
   /** Requests per second in each step, the oldest first. */
   readonly history: ByResult<readonly number[]>;
   readonly perSecond: ByResult<number>;
@@ -91,6 +93,7 @@ const readSharing = where(
 /** Validates the summary of another instance. Returns undefined if it is absent or invalid. */
 export const readTraffic = lenient(
   object<TrafficSummary>({
+    peerAddress: optional(text),
     history: object({ successful: readSteps, throttled: readSteps, failed: readSteps }),
     perSecond: object({ successful: amount, throttled: amount, failed: amount }),
     limits: array(readLimit, MAX_LIMITS_IN_SUMMARY),

@@ -87,6 +87,7 @@ function largestOverview(): SentTop {
       otherProblems: LONGEST_COUNT,
     },
     traffic: {
+      peerAddress: LONGEST_ADDRESS,
       history: { successful: steps, throttled: steps, failed: steps },
       perSecond: { successful: rate, throttled: rate, failed: rate },
       limits: repeat(MAX_LIMITS_IN_SUMMARY, limit),
