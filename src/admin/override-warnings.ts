@@ -35,7 +35,7 @@ const ANY_ADDRESS = '';
 
 const MAY_BE_DENIED =
   'this override has no effect if a pattern in the configuration file denies the key ' +
-  '(Sluice cannot tell that from the hash of the key)';
+  '(the hash of the key does not reveal that)';
 
 /**
  * Checks that a new override would not try to lift a denial in the configuration file.

@@ -12,7 +12,7 @@ import { FIRST_SERVER_ERROR } from '../base/network/statuses.ts';
 /** A permit is released at most this long after its handler has responded. */
 const POLL_MS = 20;
 
-/** What an adapter can tell about a handler, also after its client has left. */
+/** What an adapter can observe of a handler, also after its client has left. */
 export interface HandlerWatch {
   /** Returns whether the request has arrived completely. Otherwise, it ends with its client. */
   hasWholeRequest(): boolean;

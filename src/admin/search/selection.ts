@@ -7,9 +7,9 @@
  */
 import type { LimitConfig } from '../../config/config.ts';
 import { formatPart, formatSource, identifiesClient } from '../../config/key-sources.ts';
+import { TEAM_TAG } from '../../customers/key-owners.ts';
 import type { OverrideRecord } from '../../customers/records/record.ts';
 import type { PlanLookup } from '../../limiter/plans/plan-selector.ts';
-import { TEAM_PREFIX } from './candidates.ts';
 import type { SearchMatch } from './search-schema.ts';
 
 const NO_MATCH =
@@ -42,7 +42,7 @@ export function certainMatch(
   if (key === undefined) return theOnly(matches.filter(({ matchedBy }) => matchedBy === 'label'));
 
   // Clients cannot choose the name of a team, or a hash.
-  const winsOverLabels = key.client.startsWith(TEAM_PREFIX) || key.matchedBy === 'hash';
+  const winsOverLabels = key.client.startsWith(TEAM_TAG) || key.matchedBy === 'hash';
   return theOnly(winsOverLabels ? keys : matches);
 }
 

@@ -56,7 +56,7 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
   };
 }
 
-/** Returns whether a request has arrived completely. The input of a WebSocket never has. */
+/** Returns whether a request has arrived completely. An upgrade never counts as complete. */
 export function isComplete({ complete, upgrade }: NodeRequest): boolean {
   return complete && upgrade !== true;
 }

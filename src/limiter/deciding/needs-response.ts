@@ -15,8 +15,8 @@ function isNeededBy({ limit, key, rates, billedBy }: SenderDemand): boolean {
   // A meter computes the cost from the response, or applies `charge` to its status.
   if (billedBy === 'meter') return true;
 
-  // A permit that is shared, or that has a queue, protects the application. Other permits of one
-  // client are released immediately, or it would get a 429 for reloading a page with a long poll.
+  // A permit that is shared, or that has a queue, protects the application. Any other permit is
+  // released immediately, so that a client gets no 429 for reloading a page with a long poll.
   const hasPermit = rates.some(({ policy }) => policy.algorithm === 'concurrency');
   return hasPermit && (limit.waitMs > 0 || limit.granularityOf(key) === 'shared');
 }

@@ -9,7 +9,7 @@ interface SenderKey {
   readonly keyId: string;
 }
 
-/** What one limit demands of a request. These are the fields of a `Demand` that are still read. */
+/** The fields of a `Demand` that are read after the decision. Importing it would be a cycle. */
 export interface SenderDemand extends SenderKey {
   readonly limit: SenderKey['limit'] & {
     readonly shadow: boolean;
