@@ -217,13 +217,28 @@ describe('the search for a client', () => {
     }
   });
 
-  it('selects nobody if a key fits a label without its accents', async () => {
+  it('selects no client if a key fits a label without its accents', async () => {
     await using app = await start({ api: { key: 'header:x-api-key', rate: '5/1h' } });
     await call(app, 'PUT', '/v1/customers/ada', { label: 'Café Ltd' });
     await status(app, { 'x-api-key': 'Cafe' });
 
     const { matches, selected } = await search(app, 'Cafe');
     assert.deepEqual([matches.length, selected], [2, undefined]);
+  });
+
+  it('selects exactly one key, and uses the text only if it is the value of that key', async () => {
+    const overrides = [{ key: 'partner-*', rate: '9/1h' }];
+    await using app = await start({ api: { key: 'header:x-api-key', rate: '5/1h', overrides } });
+    const key = hashText('partner-1');
+    const quotaOf = async (text: string) => {
+      const result = await call(app, 'POST', '/v1/search', { text, limit: 'api', key });
+      return (result as SearchResult).selected?.quotas?.[0];
+    };
+
+    const [withValue, withOther] = [await quotaOf('partner-1'), await quotaOf('partner-2')];
+    assert.deepEqual([withValue?.key, withValue?.origin], [key, 'override']);
+    assert.match(withValue?.refusal ?? '', /configuration file/);
+    assert.deepEqual([withOther?.key, withOther?.origin], [key, 'unknown']);
   });
 
   it('matches patterns against the plain parts of a key', async () => {
@@ -245,6 +260,18 @@ describe('the search for a client', () => {
     const [quota] = (await search(app, 'ada,GET')).selected?.quotas ?? [];
     await call(app, 'PUT', quota?.overridePath ?? '', { deny: true });
     assert.equal(await status(app, { 'x-api-key': 'ada' }), 403);
+  });
+
+  it('shows that a client is exempt, which a denial in the file does not change', async () => {
+    const overrides = [{ key: 'revoked-*', deny: true }];
+    const api = { key: 'header:x-api-key', rate: '5/1h', overrides };
+    await using app = await start({ api }, { trustedProxies: ['127.0.0.1'] });
+    const revoked = { 'x-api-key': 'revoked-1' };
+    assert.equal(await status(app, revoked), 403);
+
+    await call(app, 'PUT', '/v1/exempt/credential=revoked-1', {});
+    assert.equal((await onlyMatch(app, 'revoked-1')).exempt, true);
+    assert.equal(await status(app, revoked), 200);
   });
 
   it('sends no plain key to Redis, and reports an outage instead of no match', async () => {

@@ -56,11 +56,13 @@ describe('an unknown query parameter', () => {
     assert.equal((await running.call({ method: 'PUT', path: `${KEY}?a=1` })).status, 405);
   });
 
-  it('is refused by the usage list, which would otherwise bill the wrong period', async () => {
+  it('is refused by lists such as the usage, which would bill the wrong period', async () => {
     await using running = await startAdminOnly();
-    const reply = await running.call({ path: '/v1/limits/api/usage?perod=last' });
-    assert.equal(reply.status, 400);
-    assert.match(problemOf(reply).detail, /perod/);
+    for (const path of ['/v1/limits/api/usage', '/v1/customers', '/v1/top']) {
+      const reply = await running.call({ path: `${path}?perod=last` });
+      assert.equal(reply.status, 400, path);
+      assert.match(problemOf(reply).detail, /perod/);
+    }
   });
 
   it('is ignored by other GET routes, because probes and scrapers add their own', async () => {

@@ -258,6 +258,25 @@ it('Hono waits for its handler over HTTP/2, too', async (t) => {
   await eventually('the permit is free', () => hasRoom(limiter));
 });
 
+it('Fastify releases a shared permit immediately over HTTP/2', async (t) => {
+  const serve: Serve = async (limiter, options, work) => {
+    const app = fastify({ http2: true })
+      .addHook('onRequest', limiter.fastify(options))
+      .get('/', () => work());
+    await app.ready();
+    return app.server;
+  };
+  const { limiter, port, started } = await start(t, serve, CAPACITY);
+  const session = connectHttp2(`http://127.0.0.1:${port}`);
+  t.after(() => session.destroy());
+  const stream = session.request();
+  await started();
+  assert.equal(await hasRoom(limiter), false);
+
+  stream.destroy();
+  await eventually('the permit is free', () => hasRoom(limiter));
+});
+
 it('closing the limiter settles the requests whose clients have left', async (t) => {
   const { limiter } = await abandon(t, FRAMEWORKS['Express'] ?? assert.fail(), CAPACITY);
   t.mock.method(process, 'emitWarning', () => {});
