@@ -25,7 +25,7 @@ const HOUR = 3_600_000;
 const MEMORY_BYTES = 4 * 1024 ** 2;
 /** Even with one request each, this many keys need more than the memory for counters. */
 const KEYS = 12_000;
-/** Readings vary by about 15%. If fallbacks did not count, the factor would be 1.5 to 6. */
+/** The highest reading is 1.1. If fallbacks did not count, the factor would be 1.5 to 6. */
 const TOLERANCE = 1.3;
 
 const SLIDING: WindowedPolicy = { algorithm: 'sliding-window', limit: 36, windowMs: HOUR };
@@ -35,9 +35,14 @@ const BUCKET: WindowedPolicy = { algorithm: 'token-bucket', limit: 36, windowMs:
 setFlagsFromString('--expose-gc');
 const collectGarbage: () => void = runInNewContext('gc');
 
+/** One collection can leave up to 2 MB of the flood's garbage, which later collections free. */
+const COLLECTIONS = 4;
+
 async function usedBytes(): Promise<number> {
-  await nextIteration();
-  collectGarbage();
+  for (let i = 0; i < COLLECTIONS; i++) {
+    await nextIteration();
+    collectGarbage();
+  }
   return process.memoryUsage().heapUsed;
 }
 
