@@ -9,7 +9,11 @@ export interface StoreNodeTotals extends StoreNodeState {
 }
 
 /** An instance reports the worst state in which any of its workers sees a node. */
-const SEVERITY = { up: 0, recovering: 1, waiting: 2, unreachable: 3 } as const;
+const SEVERITY = { up: 0, recovering: 1, replica: 2, waiting: 3, unreachable: 4 } as const;
+
+function severityOf({ state, isReplica }: StoreNodeState): number {
+  return Math.max(SEVERITY[state], isReplica ? SEVERITY.replica : SEVERITY.up);
+}
 
 /**
  * Exports the state, the calls and the latency of the nodes that have slots now. Nodes get new
@@ -39,7 +43,7 @@ export class StoreNodeSeries {
     const current = new Map<string, StoreNodeState>();
     for (const seen of this.#readStates()) {
       const known = current.get(seen.node);
-      const isWorse = known === undefined || SEVERITY[seen.state] > SEVERITY[known.state];
+      const isWorse = known === undefined || severityOf(seen) > severityOf(known);
       if (isWorse) current.set(seen.node, seen);
     }
 
