@@ -44,6 +44,11 @@ export class OutageLog {
     this.#options = options;
   }
 
+  /** The reason of the failure that the log has last warned of, until the dependency works. */
+  get reason(): string | undefined {
+    return this.#reason;
+  }
+
   /**
    * Logs a failure, unless its reason is unchanged or a warning was logged recently. If the failure
    * may be a bug, also pass the error to {@link ErrorLog.reportIfBug}.

@@ -67,6 +67,11 @@ export class IssuerKeys {
     return this.#keys.fresh;
   }
 
+  /** Why no download has succeeded yet. A later failure does no harm, because the keys stay. */
+  get failure(): string | undefined {
+    return this.isLoaded ? undefined : this.#outages.reason;
+  }
+
   /** Loads the keys, for at most two seconds. Does not fail: they are loaded again later. */
   async start(): Promise<void> {
     this.#timer = this.#clock.after(

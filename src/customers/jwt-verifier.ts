@@ -103,6 +103,13 @@ export class JwtVerifier {
     await Promise.all(Array.from(this.#issuers.values(), ({ keys }) => keys.start()));
   }
 
+  /** Lists the issuers whose keys have never been loaded, each with the cause. */
+  issuersWithoutKeys(): { readonly issuer: string; readonly reason: string }[] {
+    return [...this.#issuers].flatMap(([issuer, { keys }]) =>
+      keys.failure === undefined ? [] : [{ issuer, reason: keys.failure }],
+    );
+  }
+
   /** Stops the periodic download of keys. */
   close(): void {
     for (const { keys } of this.#issuers.values()) keys.close();

@@ -11,7 +11,9 @@ import { runSluice, startAsChildProcess } from '../support/instances/gateway-pro
 import { freePort } from '../support/machine/free-port.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
+import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
+import { eventually } from '../support/time/eventually.ts';
 import { CONFIG, status, statusWith, TOKEN } from './status.ts';
 
 function startJsonServer(body: unknown, statusCode = 200) {
@@ -195,5 +197,55 @@ describe('sluice status', () => {
     await assertError(older.port, /which sends no status \(use the same version/);
     await using newer = await startJsonServer({ ...unjudged, version: '99.0.0', verdict: {} });
     await assertError(newer.port, /runs Sluice 99\.0\.0.*cannot read.*use the same version/);
+  });
+});
+
+describe('sluice status while limits are not enforced', { concurrency: true }, () => {
+  const REPLICA_PROBLEM = /^! This instance uses a writable Redis replica$/m;
+  const HEALTHY = /^✓ No problems$/m;
+
+  for (const workers of [1, 2]) {
+    it(`warns of a writable replica, which still counts, with workers: ${workers}`, async () => {
+      await using primary = await startRedis();
+      await using replica = await startRedis({ args: ['--replica-read-only', 'no'] });
+      await replica.cli('REPLICAOF', '127.0.0.1', String(primary.port));
+      await eventually('the replica has synced', async () =>
+        (await replica.cli('INFO', 'replication')).includes('master_link_status:up'),
+      );
+      const redis = { url: replica.url, timeout: '30s' };
+      await using gateway = await startAsChildProcess({ config: { ...CONFIG, workers, redis } });
+
+      const { code } = await statusWith(REPLICA_PROBLEM, gateway);
+      assert.equal(code, 0);
+      assert.match(gateway.stdout(), /redis.url leads to a writable replica/);
+      await fetch(gateway.url, { headers: { 'x-key': 'a' } });
+      assert.notEqual(await replica.cli('KEYS', '*:c:*'), '');
+
+      await replica.cli('REPLICAOF', 'NO', 'ONE');
+      await statusWith(HEALTHY, gateway);
+
+      // The connections stay open, so only the heartbeats can show the new role.
+      await replica.cli('REPLICAOF', '127.0.0.1', String(primary.port));
+      await statusWith(REPLICA_PROBLEM, gateway);
+    });
+  }
+
+  it('fails while the keys that verify JWTs have never been loaded', async () => {
+    await using issuer = await startIssuer();
+    issuer.works = false;
+    const limits = { 'per-key': { key: 'jwt:sub', rate: '2/1h' } };
+    await using gateway = await startAsChildProcess({
+      config: { ...CONFIG, workers: 2, jwt: issuer.jwt, limits },
+    });
+
+    const { code, stdout } = await statusWith(
+      /^⚠ The keys that verify JWTs are missing$/m,
+      gateway,
+    );
+    assert.equal(code, 1);
+    assert.ok(stdout.includes(`${issuer.jwt.issuer}: `));
+
+    issuer.works = true;
+    await statusWith(HEALTHY, gateway);
   });
 });

@@ -24,6 +24,8 @@ interface FollowedName {
   /** Ends the lookups, without waiting for a pending lookup. */
   readonly stop: () => void;
   readonly history: LookupHistory;
+  /** Returns why the lookups fail, while the log warns of that. */
+  readonly failure: () => string | undefined;
 }
 
 const DEFAULT_INTERVAL_MS = 5_000;
@@ -92,5 +94,5 @@ export function followName<Address>(
     isStopped = true;
     timer?.cancel();
   };
-  return { first, stop, history };
+  return { first, stop, history, failure: () => log.reason };
 }

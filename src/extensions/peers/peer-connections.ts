@@ -20,7 +20,17 @@ import { Messenger } from './wire/messenger.ts';
 
 /** Membership, with the operations that only its owner calls. */
 export type OwnedMembership = Membership &
-  Pick<Swim, 'start' | 'discovered' | 'joined' | 'isTaken' | 'isIsolated' | 'fleetSize' | 'stop'>;
+  Pick<
+    Swim,
+    | 'start'
+    | 'discovered'
+    | 'joined'
+    | 'isTaken'
+    | 'isIsolated'
+    | 'lacksAcks'
+    | 'fleetSize'
+    | 'stop'
+  >;
 
 /** The network between peers, their discovery, and the registry of leaders. */
 export interface PeerConnections {

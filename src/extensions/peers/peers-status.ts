@@ -15,6 +15,17 @@ export interface PeersStatus {
   readonly isIsolated: boolean;
   readonly peers: readonly MemberStatus[];
   readonly leaders: readonly LeaderStatus[];
+  readonly failures: PeerFailures;
+}
+
+/** What does not work for an instance, apart from what the states of its peers show. */
+export interface PeerFailures {
+  /** Why the source of the peers' addresses cannot be read. */
+  readonly discovery?: string | undefined;
+  /** Why etcd is unavailable, while that keeps the instance from leading. */
+  readonly etcd?: string | undefined;
+  /** Whether peers are running, but do not answer pings. */
+  readonly lacksAcks: boolean;
 }
 
 /** A known peer, which may be dead or gone. */

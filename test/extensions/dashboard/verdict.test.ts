@@ -112,6 +112,12 @@ const CASES: readonly (readonly [string, Changes, string, ...string[]])[] = [
     'good',
   ],
   [
+    'a route that has never answered',
+    shop({ silentRoutes: ['api'] }),
+    'warn',
+    'shop does not respond on some routes',
+  ],
+  [
     'an untrusted proxy',
     { untrustedProxies: ['10.0.0.1'] },
     'warn',

@@ -147,6 +147,8 @@ export async function startAdminOnly({
     addressFiles: () => AddressFiles.read(CONFIG),
     untrustedProxies: () => [],
     slowUpstream: () => undefined,
+    silentRoutes: () => [],
+    issuersWithoutKeys: () => [],
     saveRecords: async () => undefined,
     unsavedFiles: () => [],
     lastReload: () => undefined,

@@ -30,6 +30,8 @@ export interface Network extends Disposable {
   lose(probability: number): void;
   /** Makes all namespaces reject TCP packets from each other, as `iptables -j REJECT` does. */
   reject(): void;
+  /** Makes all namespaces drop UDP packets, as a firewall does that opens a port only for TCP. */
+  dropUdp(): void;
   /** Ends all partitions, packet loss and rejections. */
   heal(): void;
 }
@@ -161,6 +163,9 @@ export function startNetwork(count: number, prefix = '10.203'): Network {
       for (const host of hosts) {
         filter(host, [`ip saddr { ${others(host).join(', ')} } meta l4proto tcp reject`]);
       }
+    },
+    dropUdp() {
+      for (const host of hosts) filter(host, ['meta l4proto udp drop']);
     },
     heal() {
       for (const host of hosts) filter(host, []);

@@ -10,6 +10,9 @@
  * therefore counts for the time at which it was sent: a request that a later one has overtaken
  * before a window begins belongs to the time before the window.
  *
+ * A route that hangs from the start has no usual waits. It is reported as silent instead, which is
+ * less certain, because a long poll that never answers looks the same.
+ *
  * Not detected: an upstream that is slow from the start, or that slows down over hours.
  */
 import { quantile } from '../../../base/quantiles.ts';
@@ -55,6 +58,11 @@ const RECOVERY = { seconds: 20, lateShare: 0.25 } as const;
 const MEMORY_SECONDS = 3_600;
 /** A quiet route remembers this many answers, however old they are. */
 const REMEMBERED_ANSWERS = 1_000;
+
+/** A route is silent if it answers nothing in a minute, while this many clients give up. */
+const MIN_GIVEN_UP = 10;
+/** A client that leaves sooner has probably changed its mind, for example by another click. */
+const GIVEN_UP_SECONDS = 1;
 
 /** The waits that have ended in some period, and the requests that were waiting at its end. */
 export interface PeriodWaits {
@@ -123,6 +131,18 @@ export class RouteLatency {
     if (this.#incident === undefined) return undefined;
     const { since, lateMedianSeconds, baseline } = this.#incident;
     return { since, seconds: lateMedianSeconds, usualSeconds: baseline.medianSeconds };
+  }
+
+  /**
+   * Whether the route has no usual waits, and has answered nothing for a minute while clients gave
+   * up. A route of long polls also has many clients that give up, but it answers those that stay.
+   */
+  get isSilent(): boolean {
+    if (this.#recent.length < KEPT_SECONDS || this.#calmSeconds >= RECOVERY.seconds) return false;
+    if (countOf(this.#usual.answered) >= MIN_USUAL_ANSWERS) return false;
+
+    const { answered, failed } = this.#recent.reduce(join);
+    return countOf(answered) === 0 && countAbove(failed, GIVEN_UP_SECONDS) >= MIN_GIVEN_UP;
   }
 
   /** Adds the second that has ended at `now` (Unix milliseconds), and judges the route again. */

@@ -76,6 +76,13 @@ export class SlowUpstreams {
     };
   }
 
+  /** Returns the routes of an upstream that seem to have hung ever since their first request. */
+  silentRoutes(upstream: string): string[] {
+    return [...(this.#byUpstream.get(upstream) ?? [])]
+      .filter(([route, { latency }]) => route !== OTHER_ROUTES && latency.isSilent)
+      .map(([route]) => route);
+  }
+
   /** Stops judging. */
   close(): void {
     this.#timer.cancel();

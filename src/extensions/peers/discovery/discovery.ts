@@ -4,6 +4,8 @@
 export interface Discovery {
   /** The name of the source: `hosts`, `file`, `dns`, `redis` or `etcd`. */
   readonly source: string;
+  /** Why the source cannot be read, while the log warns of that. A fixed list has no failures. */
+  readonly failure?: string | undefined;
   /**
    * Calls `found` with all addresses (`host:port`, with or without this instance), at once and
    * after each change. Does not reject for errors that may be temporary: it logs one line and

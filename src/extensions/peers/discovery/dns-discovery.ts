@@ -40,6 +40,10 @@ export class DnsDiscovery implements Discovery {
     this.#options = options;
   }
 
+  get failure(): string | undefined {
+    return this.#lookups?.failure();
+  }
+
   async start(found: (addresses: readonly string[]) => void): Promise<void> {
     const { name, clock } = this.#options;
     const lookUp = () => lookup(name, { all: true });

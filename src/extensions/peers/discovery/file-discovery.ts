@@ -34,6 +34,10 @@ export class FileDiscovery implements Discovery {
     this.#options = options;
   }
 
+  get failure(): string | undefined {
+    return this.#watcher?.failure;
+  }
+
   async start(found: (addresses: readonly string[]) => void): Promise<void> {
     const { file, clock, logger, errors, pollMs } = this.#options;
     this.#watcher = new FileWatcher({

@@ -79,6 +79,10 @@ export class RegistryDiscovery implements Discovery {
     });
   }
 
+  get failure(): string | undefined {
+    return this.#log.reason;
+  }
+
   async start(found: (addresses: readonly string[]) => void): Promise<void> {
     this.#found = found;
     const { clock } = this.#options;

@@ -76,6 +76,11 @@ export class FailureDetector {
     this.#phase = options.random.below(PERIOD_TICKS);
   }
 
+  /** Whether running peers do not answer pings, which the log has then warned of. */
+  get lacksAcks(): boolean {
+    return this.#missingAcks >= MAX_MISSING_ACKS;
+  }
+
   /**
    * @param hasPaused this instance did not run for a while: unanswered probes do not indicate
    *   failures
@@ -107,7 +112,12 @@ export class FailureDetector {
     const { list, clock } = this.#options;
     const record = list.present.next();
     this.#probe = undefined;
-    if (record === undefined) return;
+    if (record === undefined) {
+      // No peer is left whose ack could end the series.
+      this.#missingAcks = 0;
+      return;
+    }
+
     const { address, incarnation } = record;
     const startedAt = clock.monotonic();
     const sequence = this.#ping(address);

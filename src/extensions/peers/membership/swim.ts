@@ -168,6 +168,10 @@ export class Swim implements Membership {
   get isIsolated(): boolean {
     return this.#isolation.isIsolated;
   }
+  /** Whether peers are running, but none of them has answered a ping for about 15 s. */
+  get lacksAcks(): boolean {
+    return this.#failureDetector.lacksAcks;
+  }
 
   /** Starts the protocol. The channel must be able to send. */
   start(): void {

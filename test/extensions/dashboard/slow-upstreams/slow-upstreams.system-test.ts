@@ -38,6 +38,10 @@ class Instance {
     return this.#slowUpstreams.get('app');
   }
 
+  get silentRoutes() {
+    return this.#slowUpstreams.silentRoutes('app');
+  }
+
   /** Sends requests at once, each of which waits for `ms`. */
   send(count: number, ms: number, { route = 'api', isAnswered = true } = {}): void {
     for (let i = 0; i < count; i++) {
@@ -213,5 +217,60 @@ describe('an upstream is slow', () => {
     instance.send(8, 60_000, { route: 'route-999' });
     instance.clock.advance(7_000);
     assert.ok(instance.slow);
+  });
+});
+
+describe('a route without usual waits', () => {
+  const GIVES_UP = { route: 'checkout', isAnswered: false };
+
+  for (const workers of [1, 4]) {
+    it(`is silent after a minute without an answer on ${workers} workers, until it answers`, () => {
+      const instance = new Instance({ workers });
+      instance.clock.every(100, () => instance.send(1, 5));
+      // The minute begins with the first request of the route.
+      instance.clock.advance(300_000);
+      instance.run(50, 2, () => 2_000, GIVES_UP);
+      assert.deepEqual(instance.silentRoutes, []);
+
+      instance.run(15, 2, () => 2_000, GIVES_UP);
+      assert.deepEqual(instance.silentRoutes, ['checkout']);
+      assert.equal(instance.slowSeconds, 0, 'a guess must not fire the alert about slowness');
+
+      instance.send(1, 5, { route: 'checkout' });
+      instance.clock.advance(1_100);
+      assert.deepEqual(instance.silentRoutes, []);
+    });
+  }
+
+  it('is no longer silent when its requests have stopped', () => {
+    const instance = new Instance();
+    instance.run(90, 2, () => 2_000, GIVES_UP);
+    instance.clock.advance(25_000);
+    assert.deepEqual(instance.silentRoutes, []);
+  });
+
+  it('is not silent if few clients give up, or if they leave immediately', () => {
+    const instance = new Instance();
+    instance.clock.every(10_000, () => instance.send(1, 5_000, GIVES_UP));
+    instance.run(120, 2, () => 500, GIVES_UP);
+    assert.deepEqual(instance.silentRoutes, []);
+  });
+
+  it('is never silent if it answers the long polls that stay', () => {
+    const instance = new Instance();
+    instance.clock.every(500, () => instance.send(1, 3_000, GIVES_UP));
+    instance.clock.every(30_000, () => instance.send(1, 25_000, { route: 'checkout' }));
+    for (let second = 0; second < 600; second++) {
+      instance.clock.advance(1_000);
+      assert.deepEqual(instance.silentRoutes, [], `after ${second} s`);
+    }
+  });
+
+  it('is never silent again once its long polls have usual waits', () => {
+    const instance = new Instance();
+    instance.send(10, 90_000, { route: 'checkout' });
+    instance.clock.advance(95_000);
+    instance.run(180, 2, () => 3_000, GIVES_UP);
+    assert.deepEqual(instance.silentRoutes, []);
   });
 });

@@ -137,4 +137,5 @@ it('a name that does not exist causes a warning and does not delay the start', a
   assert.deepEqual(warnings, [
     'peers: DNS lookup of missing..invalid failed, keeping the last known addresses',
   ]);
+  assert.match(discovery.failure ?? '', /missing\.\.invalid/, 'the status shows this cause');
 });

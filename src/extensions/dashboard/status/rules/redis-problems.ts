@@ -3,6 +3,7 @@ import { listed, secondsText } from '../../presentation/format.js';
 import { shardsTitle, substitutesText, unreachableNodes } from '../../presentation/redis-text.js';
 import type { SnapshotData } from '../../snapshot/snapshot-schema.ts';
 import type { Problem } from '../verdict-schema.ts';
+import { effectLines, fallbackProblems } from './fallback-problems.ts';
 import { bad, warn } from './problem.ts';
 
 type Store = NonNullable<SnapshotData['store']>;
@@ -49,6 +50,14 @@ function causeLines(unreachable: readonly Node[]): string[] {
 export function storeProblems(store: Store, limits: Limits, decisions: Decisions): Problem[] {
   const isAnyDown = store.circuit !== 'closed' || unreachableNodes(store).length > 0;
   if (isAnyDown) return [outageProblem(store, limits, decisions)];
+
+  const { limitsInFallback = [] } = decisions;
+  const inFallback = limitsInFallback.filter(({ sharing }) => sharing === 'redis');
+  const nextStep = 'See the log, and check the load of Redis and the network';
+  return [...fallbackProblems(inFallback, nextStep), ...errorProblems(store, decisions)];
+}
+
+function errorProblems(store: Store, decisions: Decisions): Problem[] {
   if (store.errorsPerSecond === 0) return [];
 
   const title = 'Calls to Redis failed in the last minute';
@@ -65,11 +74,7 @@ function outageProblem(store: Store, limits: Limits, decisions: Decisions): Prob
   const unreachable = unreachableNodes(store);
   const hasOtherShards = unreachable.length > 0 && nodes.some(isWorking);
   const meanings = hasOtherShards ? WITH_OTHER_SHARDS : WITHOUT_REDIS;
-  const effects = Object.entries(meanings).map(([onFailure, effect]) => {
-    const affected = enforced.filter((limit) => limit.onFailure === onFailure);
-    if (affected.length === 0) return undefined;
-    return `${listed(affected.map(({ name }) => name))}: ${effect} (onFailure: ${onFailure})`;
-  });
+  const effects = effectLines(enforced, meanings);
 
   const title = shardsTitle(store, unreachable, 'unreachable');
   const causes = causeLines(unreachable);
@@ -150,4 +155,17 @@ export function evictionProblems({ evictionsPerSecond }: Store): Problem[] {
 
   const fix = 'Raise maxmemory, or give Sluice a Redis of its own with noeviction';
   return [bad('Redis is full and evicts counters', 'Clients can exceed their limits', fix)];
+}
+
+/** This is only a warning, because the limits hold if all instances use the same replica. */
+export function replicaProblems({ nodes }: Store): Problem[] {
+  if (!nodes.some(({ isReplica }) => isReplica)) return [];
+
+  return [
+    warn(
+      'This instance uses a writable Redis replica',
+      'Its counts reach no other server, so clients can exceed their limits',
+      'Set redis.url to an address that leads only to the primary, and restart this instance',
+    ),
+  ];
 }

@@ -156,6 +156,20 @@ export function slownessProblems({ name, slow }: Upstream, { crowd }: SnapshotDa
   return [{ ...problem, isSlowness: true, link: suspectsCrowd ? SCRAPERS_RECIPE : TENANT_RECIPE }];
 }
 
+/** Silence is only a warning, because a long poll that never answers looks the same. */
+export function silenceProblems({ name, silentRoutes }: Upstream): Problem[] {
+  if (silentRoutes === undefined) return [];
+
+  return [
+    warn(
+      `${name} does not respond on some routes`,
+      `Affected routes: ${listed(silentRoutes)}`,
+      'In the last minute, these routes answered no request, and clients gave up or timed out',
+      'See the log of the upstream. If the requests are long polls, this may be normal',
+    ),
+  ];
+}
+
 function clientText(client: NonNullable<NonNullable<Upstream['slow']>['client']>): string {
   const limit = client.limit === undefined ? '' : ` (limit ${client.limit})`;
   const share = percent(client.share);

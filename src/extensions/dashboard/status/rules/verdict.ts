@@ -11,16 +11,24 @@ import { deniedShareOf, isShadow } from '../../presentation/shadow-share.js';
 import type { SnapshotData } from '../../snapshot/snapshot-schema.ts';
 import type { Problem, Verdict } from '../verdict-schema.ts';
 import { crowdProblems } from './crowd-problems.ts';
+import { fallbackProblems } from './fallback-problems.ts';
 import { fingerprintProblems, problemsOfOthers } from './fleet-problems.ts';
 import { overloadedInstances, overloadProblems } from './overload-problems.ts';
+import { peerFailureProblems, peerProblems } from './peer-problems.ts';
 import { bad, warn } from './problem.ts';
 import {
   evictionProblems,
   isRedisDown,
+  replicaProblems,
   slowStoreProblems,
   storeProblems,
 } from './redis-problems.ts';
-import { hasHighErrorRate, slownessProblems, upstreamProblems } from './upstream-problems.ts';
+import {
+  hasHighErrorRate,
+  silenceProblems,
+  slownessProblems,
+  upstreamProblems,
+} from './upstream-problems.ts';
 
 /** From this share of throttled requests on, the first line names it. Less is everyday work. */
 const NOTABLE_THROTTLED_SHARE = 0.1;
@@ -123,6 +131,7 @@ function partsOf(snapshot: SnapshotData): readonly Part[] {
     { problems: overloadProblems(snapshot) },
     upstreamsPart(snapshot),
     redisPart(snapshot),
+    issuersPart(snapshot),
     proxiesPart(snapshot),
     { ...instancesPart(snapshot), isFleet: true },
     configurationPart(snapshot),
@@ -133,6 +142,15 @@ function partsOf(snapshot: SnapshotData): readonly Part[] {
 
 function readinessPart({ ready, notReadyReasons }: SnapshotData): Part {
   return { problems: ready ? [] : [bad('This instance is not ready', notReadyReasons.join('; '))] };
+}
+
+function issuersPart({ issuersWithoutKeys }: SnapshotData): Part {
+  if (issuersWithoutKeys.length === 0) return { problems: [] };
+
+  const causes = issuersWithoutKeys.map(({ issuer, reason }) => `${issuer}: ${reason}`);
+  const effect = 'The onFailure setting of each limit decides on requests with these tokens';
+  const nextStep = 'Check the issuer and its jwks URL. Sluice tries again by itself';
+  return { problems: [bad('The keys that verify JWTs are missing', ...causes, effect, nextStep)] };
 }
 
 /** Warns about untrusted proxies only while the instance is ready. */
@@ -147,6 +165,7 @@ function upstreamsPart(snapshot: SnapshotData): Part {
     problems: [
       ...upstreams.flatMap((upstream) => slownessProblems(upstream, snapshot)),
       ...upstreams.flatMap((upstream) => upstreamProblems(upstream, snapshot)),
+      ...upstreams.flatMap(silenceProblems),
     ],
   };
 }
@@ -159,6 +178,7 @@ function redisPart({ store, limits, decisions }: SnapshotData): Part {
       ...slowStoreProblems(store),
       ...storeProblems(store, limits, decisions),
       ...evictionProblems(store),
+      ...replicaProblems(store),
     ],
   };
 }
@@ -171,7 +191,15 @@ function instancesPart(snapshot: SnapshotData): Part {
   const otherMembers = peers.peers.filter(({ state }) => state !== 'gone').length + peersLeftOut;
   const members = otherMembers + 1;
   const ofPeers = peerProblems(peers, members);
-  const problems = ofPeers.length > 0 ? ofPeers : reportProblems(snapshot);
+  const { limitsInFallback = [] } = snapshot.decisions;
+  const problems = [
+    ...(ofPeers.length > 0 ? ofPeers : reportProblems(snapshot)),
+    ...peerFailureProblems(snapshot),
+    ...fallbackProblems(
+      limitsInFallback.filter(({ sharing }) => sharing !== 'redis'),
+      'See the log, and check the load of the instances and the network between them',
+    ),
+  ];
   // Without a name, the instances are not listed as healthy.
   if (overloadedInstances(snapshot).length > 0) return { problems };
 
@@ -238,32 +266,4 @@ function proxyProblem(address: string): Problem {
     'If it is your load balancer, add it to trustedProxies. ' +
     'Otherwise, a client is forging X-Forwarded-For';
   return warn(`All clients of ${address} share their limits`, hint);
-}
-
-function peerProblems(report: SnapshotData['peers'], all: number): Problem[] {
-  const { peers, visibleShare, isIsolated } = report;
-  const dead = peers.filter(({ state }) => state === 'dead').length;
-  const suspect = peers.filter(({ state }) => state === 'suspect').length;
-  if (dead > 0 || visibleShare < 1) {
-    const title = `${dead} of ${all} instances are unreachable`;
-    return [
-      bad(
-        title,
-        'Each limit applies its onFailure setting to the unreachable instances’ share of ' +
-          'the quota',
-        'Check these instances, and the network between them',
-      ),
-    ];
-  }
-  if (isIsolated) return [isolationProblem()];
-  return suspect > 0 ? [warn(`${suspect} of ${all} instances do not respond`)] : [];
-}
-
-/** Isolation is only a warning, because it does no harm if the other instances have stopped. */
-function isolationProblem(): Problem {
-  return warn(
-    'This instance cannot reach any of its peers',
-    'If they are running, it may allow the whole limit in addition to what they allow',
-    'Check the instances that peers.discovery lists, and the firewall. The log names the cause',
-  );
 }

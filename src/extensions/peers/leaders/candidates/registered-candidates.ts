@@ -74,6 +74,14 @@ export class RegisteredCandidates implements Candidates {
     return !this.isWithdrawn && this.#options.clock.monotonic() < this.#validUntil;
   }
 
+  /**
+   * Why etcd is unavailable, once this instance has stopped leading for that reason. A shorter
+   * failure, such as an election in etcd, affects no request.
+   */
+  get failure(): string | undefined {
+    return this.mayLead ? undefined : this.#log.reason;
+  }
+
   isRegistered(peer: string): boolean {
     if (!this.#registered.has(peer)) return false;
     return !this.#options.membership.all.some(
