@@ -143,6 +143,7 @@ const VALUES = {
   extraObjects: { type: 'array', items: { type: ['object', 'string'] } },
   ...each(['startupProbe', 'readinessProbe', 'livenessProbe'], orNull(anyObject)),
   minReadySeconds: seconds,
+  revisionHistoryLimit: { type: ['integer', 'null'], minimum: 0 },
   dnsPolicy: word('ClusterFirst', 'Default', 'None', null),
   dnsConfig: anyObject,
   nodeSelector: texts,
