@@ -28,6 +28,7 @@ import { waitUntil } from './wait.ts';
 
 const KEYS = 10;
 const QUOTA = KEYS * QUOTA_PER_KEY;
+const PRINT_METRICS = `console.log(await (await fetch('http://127.0.0.1:9088/metrics')).text())`;
 
 const keysOf = (prefix: string): string[] => Array.from({ length: KEYS }, (_, i) => prefix + i);
 const show = JSON.stringify;
@@ -204,6 +205,47 @@ export const CASES: readonly Case[] = [
       assert.equal(repaired.length, 6, repaired.join('\n'));
       assert.equal(repaired.filter((node) => /slave /.test(node)).length, 3, repaired.join('\n'));
       return '6 ready nodes, 3 of them replicas';
+    },
+  },
+  {
+    // kubectl apply merges the ports of a container by their number, as Helm 3 does.
+    name: 'an upgrade with kubectl apply that first adds peers, in a second release',
+    expected: `the peers have TCP and UDP endpoints, and exactly ${QUOTA} requests pass`,
+    async run(release) {
+      const { sandbox } = release;
+      const apply = async (sharing: object): Promise<void> => {
+        const quota = { key: 'header:x-api-key', rate: `${QUOTA_PER_KEY}/1d`, ...sharing };
+        const routes = [{ name: 'all', respond: { body: 'ok' }, limits: ['quota'] }];
+        release.saveValues({ config: { routes, limits: { quota } } });
+        await sandbox.run(`
+          helm template applied helm/sluice -f values.yaml --set httpRoute.enabled=false \
+            --no-hooks | kubectl apply -f -
+          kubectl rollout status deployment/applied-sluice --timeout 2m`);
+      };
+      await apply({ sharing: 'local' });
+      await apply({ sharing: 'random-leaders', onFailure: 'deny' });
+
+      const ports = await sandbox.run(`kubectl get endpointslices \
+        -l kubernetes.io/service-name=applied-sluice-peers \
+        -o jsonpath='{range .items[*].ports[*]}{.protocol}/{.port} {end}'`);
+      assert.deepEqual(new Set(ports.split(' ')), new Set(['TCP/7946', 'UDP/7946']));
+
+      await waitUntil('only the two new pods are left, and each has found the other', async () => {
+        const counts = await sandbox.run(
+          `
+          for pod in $(kubectl get pods -l app.kubernetes.io/instance=applied -o name); do
+            kubectl exec "$pod" -- node -e "$1" | grep -cx 'sluice_peers{state="alive"} 1' || true
+          done`,
+          [PRINT_METRICS],
+        );
+        return counts === '1\n1';
+      });
+
+      // Pods that count alone would allow the quota twice.
+      const traffic = { url: 'http://applied-sluice', keys: keysOf('applied'), concurrency: KEYS };
+      const counts = await release.send('/', { ...traffic, finalRequests: 2 * QUOTA });
+      assert.deepEqual(counts, { 200: QUOTA, 429: QUOTA });
+      return `${ports}, ${show(counts)}`;
     },
   },
 ];

@@ -13,12 +13,14 @@ spec:
   publishNotReadyAddresses: true
   selector:
     {{- include "sluice.gatewaySelector" . | nindent 4 }}
+  {{- /* The targets are numbers. If Helm 3 or kubectl apply adds the TCP and the UDP port to an existing
+  container, Kubernetes merges them into one port, and their names no longer match. */}}
   ports:
     - name: peers-tcp
       port: 7946
-      targetPort: peers-tcp
+      targetPort: 7946
     - name: peers-udp
       port: 7946
-      targetPort: peers-udp
+      targetPort: 7946
       protocol: UDP
 {{- end }}
