@@ -3,10 +3,13 @@
  * strict objects around it.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import { ADMIN_SCOPES } from '../../src/base/vocabulary/admin-scopes.ts';
 import { RATE_HINT } from '../../src/base/vocabulary/rates.ts';
 import { printedSchema } from '../../src/config/schema/json-schema.ts';
 import { writtenSchema } from '../../src/config/value-types.ts';
+import type { Threshold } from './thresholds.ts';
+import { THRESHOLDS } from './thresholds.ts';
 
 /** The part of JSON Schema that is used here. */
 export type Schema = Readonly<Record<string, unknown>>;
@@ -15,6 +18,7 @@ const text: Schema = { type: 'string' };
 const flag: Schema = { type: 'boolean' };
 const seconds: Schema = { type: 'integer', minimum: 0 };
 const count: Schema = { type: 'integer', minimum: 1 };
+const amount: Schema = { type: 'number', minimum: 0 };
 const port: Schema = { type: 'integer', minimum: 1, maximum: 65_535 };
 const texts: Schema = { type: 'object', additionalProperties: { type: 'string' } };
 /** Types of Kubernetes are passed on unchanged. The cluster validates them. */
@@ -186,7 +190,14 @@ const VALUES = {
       enabled: flag,
       labels: texts,
       runbookUrl: { type: 'string', pattern: '^(https?://[^#]+)?$' },
-      thresholds: { type: 'object', additionalProperties: { type: 'number', minimum: 0 } },
+      thresholds: {
+        type: 'object',
+        properties: Object.fromEntries(
+          Object.entries(THRESHOLDS).map(([alert, about]) => [alert, thresholdSchema(about)]),
+        ),
+        // The templates reject the names of other alerts.
+        additionalProperties: amount,
+      },
       additionalRuleLabels: { ...texts, propertyNames: { pattern: '^[a-zA-Z_][a-zA-Z0-9_]*$' } },
       disabled: { type: 'object', additionalProperties: flag },
     }),
@@ -221,7 +232,11 @@ function configSchema(): Schema {
     $id: __,
     title: ___,
     ...schema
-  } = JSON.parse(printedSchema(), explainRate) as Record<string, unknown>;
+  } = JSON.parse(printedSchema(), (_key, value: unknown) =>
+    typeof value === 'object' && value !== null
+      ? demandQuotes(explainRate(value as Schema))
+      : value,
+  ) as Record<string, unknown>;
   const { redis, peers, etcd, tls, ...others } = schema['properties'] as Record<string, Schema>;
   const { oneOf: ____, ...redisWithoutUrl } = redis ?? {};
   const properties = {
@@ -241,17 +256,55 @@ function configSchema(): Schema {
 }
 
 /**
- * A reviver for `JSON.parse` that makes Helm explain an invalid rate. JSON Schema has no custom
- * messages, and Helm prints a failed `pattern` as a raw regular expression. It prints a failed
- * `const` as "value must be '…'", so an invalid rate is compared with the hint of `sluice check`.
+ * A schema that fails with an explanation. JSON Schema has no custom messages, but Helm prints a
+ * failed `const` as "value must be '…'".
  */
-function explainRate(_key: string, value: unknown): unknown {
-  if (typeof value !== 'object' || value === null || !('pattern' in value)) return value;
+function mustBe(explanation: string): Schema {
+  return { const: explanation };
+}
 
-  const { pattern, ...schema } = value;
+/** Rejects a threshold that its alert cannot reach, which usually has the wrong unit. */
+function thresholdSchema({ default: value, unit, below }: Threshold): Schema {
+  if (below === undefined) return amount;
+  return {
+    ...amount,
+    if: { exclusiveMaximum: below },
+    else: mustBe(`a number below ${below} (unit: ${unit}; default: ${value})`),
+  };
+}
+
+/**
+ * Makes Helm explain an invalid rate with the hint of `sluice check`, instead of printing a raw
+ * regular expression. Returns other schemas unchanged.
+ */
+function explainRate(schema: Schema): Schema {
+  const { pattern, ...rest } = schema;
   const rateSchema = writtenSchema('rate', {}) as Schema;
-  if (pattern !== rateSchema['pattern']) return value;
-  return { ...schema, if: { pattern }, else: { const: `a rate: ${RATE_HINT}` } };
+  if (pattern !== rateSchema['pattern']) return schema;
+  return { ...rest, if: { pattern }, else: mustBe(`a rate: ${RATE_HINT}`) };
+}
+
+/**
+ * Makes Helm ask for quotes if it finds a number or a boolean in place of a string. Returns other
+ * schemas unchanged, including strings with a format, such as durations, where quotes do not help.
+ *
+ * In its own files, Sluice accepts an integer as a key or a pattern, and compares it as written.
+ * Helm has already lost that spelling: it rounds 1234567890123456789, and reads 00123 as 83.
+ */
+function demandQuotes(schema: Schema): Schema {
+  const { anyOf, type, ...rest } = schema;
+  const glob = writtenSchema('glob', {}) as { readonly anyOf: readonly Schema[] };
+  const isGlob = isDeepStrictEqual(anyOf, glob.anyOf);
+  const isPlainString = type === 'string' && !('pattern' in schema || 'if' in schema);
+  if (!isGlob && !isPlainString) return schema;
+
+  return {
+    ...rest,
+    if: { type: ['number', 'boolean'] },
+    // biome-ignore lint/suspicious/noThenProperty: this is a keyword of JSON Schema
+    then: mustBe('a string: put it in quotes, or use --set-string'),
+    else: isGlob ? { type: 'string', minLength: 1 } : text,
+  };
 }
 
 function describe(schema: Schema, path: string, descriptions: ReadonlyMap<string, string>): Schema {

@@ -1,5 +1,6 @@
 /** Describes the alerts, from the rule file for Prometheus. */
 import { parse } from 'yaml';
+import { THRESHOLDS } from '../chart/thresholds.ts';
 import { code, table } from './markdown.ts';
 
 const RUNBOOK = '../guides/respond-to-an-incident.md';
@@ -32,6 +33,17 @@ export function alertTable(yaml: string): string {
     withPlaceholders(annotations.summary),
   ]);
   return table(['alert', 'severity', 'fires', 'message'], rows);
+}
+
+/** Returns a table of the thresholds that the chart's values can change. */
+export function thresholdTable(): string {
+  const rows = Object.entries(THRESHOLDS).map(([alert, { default: value, unit, below }]) => [
+    alert,
+    unit,
+    String(value),
+    below === undefined ? '' : String(below),
+  ]);
+  return table(['alert', 'unit', 'default', 'must be below'], rows);
 }
 
 /** Replaces templates such as `{{ $labels.limit }}` by placeholders such as `<limit>`. */

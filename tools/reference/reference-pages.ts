@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { adminRouteTable } from './admin-route-table.ts';
-import { alertTable } from './alert-table.ts';
+import { alertTable, thresholdTable } from './alert-table.ts';
 import { commandSections } from './command-sections.ts';
 import { httpErrorTable, programErrorTable } from './error-tables.ts';
 import { inspectInstance } from './inspect-instance.ts';
@@ -41,6 +41,7 @@ export async function referencePages(): Promise<ReferencePage[]> {
       'sluice-metrics': metricTable(exposition, ['sluice_']),
       ...processMetrics,
       alerts: alertTable(rules),
+      thresholds: thresholdTable(),
     }),
     pageWith('docs/reference/errors.md', {
       'http-errors': httpErrorTable(),
