@@ -60,12 +60,12 @@ it('without any alert, the recording rules stay, and no group is empty', async (
   );
 });
 
-it('with the label cluster, the alert on fallbacks still fires through a short gap', async () => {
+it('with the label cluster, the alerts that keep themselves firing still do so', async () => {
   const folder = temporaryFolder('alerts');
   const groups = await groupsWith({ additionalRuleLabels: { cluster: 'prod' } });
   // Fallbacks go on for ten minutes, and then pause.
   const series = 'sluice_fallback_decisions_total{job="sluice",limit="api",policy="local"}';
-  const test = {
+  const fallbacks = {
     interval: '30s',
     input_series: [{ series, values: '0+10x20 200x10' }],
     promql_expr_test: [
@@ -76,10 +76,25 @@ it('with the label cluster, the alert on fallbacks still fires through a short g
       },
     ],
   };
+  // Scrapes fail for more than six hours.
+  const down = {
+    interval: '1m',
+    input_series: [
+      { series: 'sluice_build_info{job="sluice"}', values: '1 stale' },
+      { series: 'up{job="sluice"}', values: '1 0x370' },
+    ],
+    promql_expr_test: [
+      {
+        expr: 'count(ALERTS{alertname="SluiceDown",alertstate="firing",cluster="prod"})',
+        eval_time: '370m',
+        exp_samples: [{ labels: '{}', value: 1 }],
+      },
+    ],
+  };
   writeFileSync(join(folder, 'rules.yaml'), stringify({ groups }));
   writeFileSync(
     join(folder, 'test.yaml'),
-    stringify({ rule_files: ['rules.yaml'], tests: [test] }),
+    stringify({ rule_files: ['rules.yaml'], tests: [fallbacks, down] }),
   );
 
   execFileSync(requireServer('promtool'), ['test', 'rules', 'test.yaml'], {

@@ -9,6 +9,10 @@
 # therefore also checks the last minute, so that it does not begin after the recovery. If scrapes
 # are more than 30 seconds apart, that minute may have no rate, and the longer range decides alone.
 # An alert about a past event has no such check, and its summary is in the past tense.
+#
+# Without a stale marker, a stopped instance keeps its last values for 5 minutes. Prometheus writes
+# no marker if the instance stops while Prometheus restarts. An alert that such a value could fire
+# therefore needs a sample from the last 90 seconds, so scrape at least every 60 seconds.
 groups:
   - name: sluice.recording
     rules:
@@ -115,11 +119,13 @@ groups:
         # instances that know no node, because no node of their Redis Cluster has ever replied. The
         # breaker is half open during each probe, also if the outage continues.
         expr: >-
-          count by (cluster, namespace, job, node) (sluice_store_node_up == 0)
+          count by (cluster, namespace, job, node) (sluice_store_node_up == 0 and last_over_time(sluice_store_node_up[90s]))
           or ignoring (node) label_replace(
-          count by (cluster, namespace, job) (sluice_store_circuit_state{state=~"open|half_open"} == 1),
+          count by (cluster, namespace, job) (sluice_store_circuit_state{state=~"open|half_open"} == 1
+          and last_over_time(sluice_store_circuit_state[90s])),
           "node", "any address", "", "")
-        for: 1m
+        # Longer than the 90 seconds for which the last value of a replaced node or instance counts.
+        for: 2m
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.job }} cannot use Redis at {{ $labels.node }}'
@@ -172,7 +178,7 @@ groups:
   - name: sluice.peers
     rules:
       - alert: SluicePeersUnreachable
-        expr: max by (cluster, namespace, job, instance) (sluice_peers{state="dead"}) > 0
+        expr: max by (cluster, namespace, job, instance) (sluice_peers{state="dead"} and last_over_time(sluice_peers[90s])) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -180,7 +186,7 @@ groups:
           description: These peers have crashed, or the network is partitioned. Until they are reachable again, limits that use mesh or gossip follow their onFailure setting.
       - alert: SluiceInstanceIsolated
         # A peer that refuses connections does not count as dead, so the previous alert misses it.
-        expr: max by (cluster, namespace, job, instance) (sluice_instance_isolated) == 1
+        expr: max by (cluster, namespace, job, instance) (sluice_instance_isolated and last_over_time(sluice_instance_isolated[90s])) == 1
         # Discovery can list an instance for minutes before it runs, such as a pod that is starting.
         for: 5m
         labels: { severity: warning }
@@ -188,7 +194,14 @@ groups:
           summary: '{{ $labels.instance }} cannot reach any of its peers'
           description: Discovery lists other instances, but none of them responds. If they are running, this instance may allow the whole limit in addition to what they allow.
       - alert: SluiceLeadersInconsistent
-        expr: sum by (cluster, namespace, job, sharing) (sluice_leader_partitions) != 64
+        # In a rollout, the last values of stopped instances keep the sum too high. The second line
+        # therefore looks back 90 seconds, and adds up only the instances that were scraped again
+        # since then. The third line ends the alert as soon as the sum is correct.
+        # "Greater than 64" is written with ">=", so that the chart does not take it for a threshold.
+        expr: >-
+          sum by (cluster, namespace, job, sharing) (sluice_leader_partitions) < 64
+          or (sum by (cluster, namespace, job, sharing) (sluice_leader_partitions offset 90s and last_over_time(sluice_leader_partitions[90s])) >= 65
+          and sum by (cluster, namespace, job, sharing) (sluice_leader_partitions) >= 65)
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -256,17 +269,25 @@ groups:
   - name: sluice.gateway
     rules:
       - alert: SluiceDown
-        expr: count by (cluster, namespace, job) (last_over_time(sluice_build_info[6h])) unless on (cluster, namespace, job) sluice_build_info
+        # The first line finds a fleet that ran in the last 6 hours. After that, the next two lines
+        # keep the alert firing while scrapes fail, so it ends if the fleet was removed. Their ranges
+        # bridge the replacement of a failing instance, and a downtime of Prometheus.
+        expr: >-
+          (count by (cluster, namespace, job) (last_over_time(sluice_build_info[6h]))
+          or (count by (cluster, namespace, job) (last_over_time(up[5m]) == 0)
+          and on (cluster, namespace, job) last_over_time(ALERTS{alertname="SluiceDown"}[6h])))
+          unless on (cluster, namespace, job) (sluice_build_info and last_over_time(sluice_build_info[90s]))
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: 'No instance of {{ $labels.job }} is running'
-          description: Prometheus scraped this job within the last 6 hours, but no longer receives metrics from any of its instances.
+          description: Prometheus no longer receives metrics from any instance of this job.
       - alert: SluiceReloadFailed
         # The value is the number of failed reloads. The alert ends when the file is corrected.
         expr: >-
           max by (cluster, namespace, job, instance)
-          (sluice_config_reloads_total{result="failure"} > 0 unless ignoring (result) sluice_config_last_reload_successful == 1)
+          (sluice_config_reloads_total{result="failure"} > 0 and last_over_time(sluice_config_reloads_total[90s])
+          unless ignoring (result) sluice_config_last_reload_successful == 1)
         # During an upgrade, old instances reject settings that they do not know.
         for: 10m
         labels: { severity: warning }
@@ -276,7 +297,8 @@ groups:
       - alert: SluiceConfigurationsDiffer
         expr: >-
           count by (cluster, namespace, job)
-          (count_values by (cluster, namespace, job) ("fingerprint", sluice_config_fingerprint)) > 1
+          (count_values by (cluster, namespace, job) ("fingerprint",
+          sluice_config_fingerprint and last_over_time(sluice_config_fingerprint[90s]))) > 1
         # Longer than a rollout, during which old and new instances run side by side.
         for: 30m
         labels: { severity: warning }
@@ -326,7 +348,7 @@ groups:
         # The first line needs a usual latency. The others find an upstream that hangs from the start,
         # or for more than an hour.
         expr: >-
-          max by (cluster, namespace, job, upstream) (sluice_upstream_slow) == 1
+          max by (cluster, namespace, job, upstream) (sluice_upstream_slow and last_over_time(sluice_upstream_slow[90s])) == 1
           or (sum by (cluster, namespace, job, upstream) (increase(sluice_upstream_responses_total{code="abandoned"}[5m])) >= 20)
           / sum by (cluster, namespace, job, upstream) (increase(sluice_upstream_responses_total[5m]))
           > 0.5
@@ -337,7 +359,9 @@ groups:
           summary: '{{ $labels.upstream }} is much slower than usual, or hangs'
           description: Most requests on a route wait at least three times as long as usual, or most clients give up. If one client uses much more upstream time than the others, the Sluice dashboard names that client.
       - alert: SluiceServerUnhealthy
-        expr: max by (cluster, namespace, job, upstream, server) (sluice_upstream_server_healthy) == 0
+        expr: >-
+          max by (cluster, namespace, job, upstream, server)
+          (sluice_upstream_server_healthy and last_over_time(sluice_upstream_server_healthy[90s])) == 0
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -8,6 +8,8 @@ import { parse } from 'yaml';
 import { createFamilies } from '../../../src/telemetry/metrics/metric-families.ts';
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { readSections } from '../../support/docs/markdown.ts';
+import type { RuleTest } from '../../support/helm/rule-tests.ts';
+import { testRules } from '../../support/helm/rule-tests.ts';
 import { scrapeText } from '../../support/instances/metrics.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -51,6 +53,23 @@ describe('alerts and recording rules', () => {
   it('are valid', () => promtool('check', 'rules', RULES));
 
   it('pass the tests of promtool', () => promtool('test', 'rules', TESTS));
+
+  it('pass the same tests without stale markers', () => {
+    const file: { evaluation_interval: string; tests: RuleTest[] } = parse(
+      readFileSync(ROOT + TESTS, 'utf8'),
+    );
+    const tests = file.tests
+      .filter((test) => test.input_series.some(({ values }) => values.includes('stale')))
+      .map((test) => ({
+        ...test,
+        input_series: test.input_series.map(({ series, values }) => ({
+          series,
+          values: values.replaceAll('stale', '_'),
+        })),
+      }));
+
+    testRules(tests, file.evaluation_interval);
+  });
 
   it('have a test in which each alert fires, and one in which it stays silent', () => {
     const { tests }: RuleTests = parse(readFileSync(ROOT + TESTS, 'utf8'));

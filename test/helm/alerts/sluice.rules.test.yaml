@@ -128,29 +128,36 @@ tests:
       - { eval_time: 4m, alertname: SluiceLeadersInconsistent, exp_alerts: [] }
       - { eval_time: 6m, alertname: SluiceLeadersInconsistent, exp_alerts: [] }
 
-  - name: too few, too many and no leaders fire an alert after a minute
+  - name: too few and no leaders fire an alert after a minute, and too many 90 seconds later
     interval: 1m
     input_series:
-      - { series: 'sluice_leader_partitions{job="a",instance="1",sharing="leader"}', values: '64x1 40x3' }
-      - { series: 'sluice_leader_partitions{job="a",instance="1",sharing="random-leaders"}', values: '32x1 64x3' }
-      - { series: 'sluice_leader_partitions{job="a",instance="2",sharing="random-leaders"}', values: '32x1 24x3' }
-      - { series: 'sluice_leader_partitions{job="b",instance="3",sharing="leader"}', values: '64x1 0x3' }
+      - { series: 'sluice_leader_partitions{job="a",instance="1",sharing="leader"}', values: '64x1 40x4' }
+      - { series: 'sluice_leader_partitions{job="a",instance="1",sharing="random-leaders"}', values: '32x1 64x4' }
+      - { series: 'sluice_leader_partitions{job="a",instance="2",sharing="random-leaders"}', values: '32x1 24x4' }
+      - { series: 'sluice_leader_partitions{job="b",instance="3",sharing="leader"}', values: '64x1 0x4' }
     alert_rule_test:
       - { eval_time: 2m, alertname: SluiceLeadersInconsistent, exp_alerts: [] }
       - eval_time: 3m
         alertname: SluiceLeadersInconsistent
         exp_alerts:
-          - exp_labels: { severity: critical, job: a, sharing: leader }
+          - &too-few-leaders
+            exp_labels: { severity: critical, job: a, sharing: leader }
             exp_annotations:
               summary: The instances of a lead 40 partitions instead of 64 (leader)
               description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
+          - &no-leaders
+            exp_labels: { severity: critical, job: b, sharing: leader }
+            exp_annotations:
+              summary: The instances of b lead 0 partitions instead of 64 (leader)
+              description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
+      - eval_time: 5m
+        alertname: SluiceLeadersInconsistent
+        exp_alerts:
+          - *too-few-leaders
+          - *no-leaders
           - exp_labels: { severity: critical, job: a, sharing: random-leaders }
             exp_annotations:
               summary: The instances of a lead 88 partitions instead of 64 (random-leaders)
-              description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
-          - exp_labels: { severity: critical, job: b, sharing: leader }
-            exp_annotations:
-              summary: The instances of b lead 0 partitions instead of 64 (leader)
               description: Sluice divides the keys into 64 partitions, and each partition needs exactly one leader. If a key has no leader, its limit follows the onFailure setting. If a key has several leaders, it can exceed its limit.
 
   - name: an isolated instance fires an alert, but a fleet that starts slowly does not
@@ -282,7 +289,41 @@ tests:
           - exp_labels: { severity: critical, job: shop }
             exp_annotations:
               summary: No instance of shop is running
-              description: Prometheus scraped this job within the last 6 hours, but no longer receives metrics from any of its instances.
+              description: Prometheus no longer receives metrics from any instance of this job.
+
+  - name: a fleet is down for as long as its scrapes fail, but not after it was removed
+    interval: 1m
+    input_series:
+      # The failing pod is replaced after 390 minutes, and the fleet recovers after 420.
+      - { series: 'sluice_build_info{job="shop",instance="a"}', values: '1x10 stale' }
+      - { series: 'up{job="shop",instance="a"}', values: '1x10 0x379 stale' }
+      - { series: 'sluice_build_info{job="shop",instance="b"}', values: '_x420 1x9' }
+      - { series: 'up{job="shop",instance="b"}', values: '_x393 0x26 1x9' }
+      - { series: 'sluice_build_info{job="removed",instance="c"}', values: '1x10 stale' }
+      - { series: 'up{job="removed",instance="c"}', values: '1x10 stale' }
+      - { series: 'up{job="removed",instance="another-program"}', values: '1x430' }
+      - { series: 'sluice_build_info{job="removed-later",instance="d"}', values: '1x10 stale' }
+      - { series: 'up{job="removed-later",instance="d"}', values: '1x10 0x369 stale' }
+      - { series: 'up{job="another-program",instance="e"}', values: '1x10 0x420' }
+      - { series: 'up{namespace="other",job="removed",instance="f"}', values: '0x430' }
+    alert_rule_test:
+      - eval_time: 392m
+        alertname: SluiceDown
+        exp_alerts: &shop-down
+          - exp_labels: { severity: critical, job: shop }
+            exp_annotations:
+              summary: No instance of shop is running
+              description: Prometheus no longer receives metrics from any instance of this job.
+      - { eval_time: 419m, alertname: SluiceDown, exp_alerts: *shop-down }
+      - { eval_time: 420m, alertname: SluiceDown, exp_alerts: [] }
+
+  - name: a fleet is still down after Prometheus itself was stopped for an hour
+    interval: 1m
+    input_series:
+      - { series: 'ALERTS{alertname="SluiceDown",alertstate="firing",severity="critical",job="shop"}', values: '1' }
+      - { series: 'up{job="shop",instance="a"}', values: '_x60 0x5' }
+    alert_rule_test:
+      - { eval_time: 62m, alertname: SluiceDown, exp_alerts: *shop-down }
 
   - name: different fingerprints fire an alert, but not during a rollout or across fleets
     interval: 1m
@@ -668,7 +709,7 @@ tests:
           - exp_labels: { severity: critical, cluster: east, namespace: production, job: sluice }
             exp_annotations:
               summary: No instance of sluice is running
-              description: Prometheus scraped this job within the last 6 hours, but no longer receives metrics from any of its instances.
+              description: Prometheus no longer receives metrics from any instance of this job.
 
   - name: an instance that rejected a configuration has been replaced
     interval: 1m
