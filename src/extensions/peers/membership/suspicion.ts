@@ -31,6 +31,8 @@ export interface SuspicionOptions {
   readonly ticksPerPeriod: number;
   /** Sends the new state of a peer to other members. */
   readonly disseminate: (record: MemberRecord) => void;
+  /** Returns whether discovery lists an address now. */
+  readonly isDiscovered: (address: string) => boolean;
 }
 
 /**
@@ -61,9 +63,8 @@ export class Suspicion {
     const since = clock.monotonic() - ageMs;
     if (update.incarnation === 0) return false;
     if (record === undefined) {
-      if (state === 'gone' || state === 'left' || list.isForgettable(ageMs) || list.isFull)
-        return false;
-      this.#startIncarnation(list.add(update, state, since), update);
+      if (!this.#deservesRecord(update) || list.isFull) return false;
+      this.#startIncarnation(list.add(update, state === 'left' ? 'gone' : state, since), update);
       return true;
     }
     const { incarnation, refutation, reported } = record;
@@ -77,6 +78,17 @@ export class Suspicion {
     record.reported = state;
     this.#applyReport(record, state, update.refutation > refutation, since);
     return true;
+  }
+
+  /**
+   * Whether to keep an update about an unknown peer. Stopped peers are ignored, or each new instance
+   * would inherit their records. A goodbye is kept while discovery still lists the address, as DNS
+   * does after a pod was deleted. The silent address would otherwise count as a missing peer.
+   */
+  #deservesRecord({ address, state, ageMs }: Update): boolean {
+    const { list, isDiscovered } = this.#options;
+    if (state === 'left') return isDiscovered(address);
+    return state !== 'gone' && !list.isForgettable(ageMs);
   }
 
   #applyReport(

@@ -69,7 +69,8 @@ export interface SwimOptions {
  * it is refused, or discovery no longer lists it (each instance follows its own), or it has been
  * dead for `forgetAfterMs`. Then it is gone. An alive peer is a member whether it is listed or not.
  * A listed address that never responds is a dead peer with incarnation 0 after 5 s, because this
- * instance may be the isolated one; an address that refuses connections is not a peer.
+ * instance may be the isolated one; an address that refuses connections is not a peer, and neither
+ * is an address whose goodbye another member reports.
  */
 export class Swim implements Membership {
   readonly self: Peer;
@@ -108,6 +109,7 @@ export class Swim implements Membership {
       ticks,
       ticksPerPeriod: PERIOD_TICKS,
       disseminate,
+      isDiscovered: (address) => this.#join.isDiscovered(address),
     });
     const errors = this.#options.errors;
     const parts = {

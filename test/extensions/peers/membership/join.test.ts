@@ -190,6 +190,37 @@ it('a goodbye is final, and delayed messages do not revoke it', async () => {
   assert.equal(a.swim?.peers[0]?.incarnation, self.incarnation + 5);
 });
 
+it('a new instance does not miss a peer that has left, but that discovery still lists', async () => {
+  const { fleet, a, b, c, agree } = threeMachines();
+  for (const instance of [a, b]) instance.start([a.address, b.address]);
+  await agree();
+  // The address of a deleted pod is silent, and stays in DNS caches for about 30 seconds.
+  b.stop();
+  await fleet.run(1_000);
+  b.powerOff();
+
+  const swim = c.start([a.address, b.address]);
+  for (let second = 0; second < 40; second++) {
+    await fleet.run(1_000);
+    assert.equal(swim.visibleShare, 1, `after ${second} s`);
+  }
+
+  b.start([a.address]);
+  await agree();
+});
+
+it('a new instance keeps no record of a peer that has left, and is not listed', async () => {
+  const { fleet, a, b, c, agree } = threeMachines();
+  for (const instance of [a, b]) instance.start([a.address, b.address]);
+  await agree();
+  b.stop();
+  await fleet.run(1_000);
+
+  c.start([a.address]);
+  await fleet.run(30_000);
+  assert.equal(c.stateOf(b), undefined);
+});
+
 it('an address may be an alias of an instance', async () => {
   const { fleet, a, b, c, agree } = threeMachines();
   fleet.aliases.set('b.example:7946', b.address);

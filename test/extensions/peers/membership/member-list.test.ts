@@ -28,7 +28,14 @@ function almostFull() {
   let tick = 0;
   const ticks = (): number => tick;
   const list = new MemberList({ clock, random, forgetAfterMs: 1e9, onChange: ignore });
-  const suspicion = new Suspicion({ list, clock, ticks, ticksPerPeriod: 5, disseminate: ignore });
+  const suspicion = new Suspicion({
+    list,
+    clock,
+    ticks,
+    ticksPerPeriod: 5,
+    disseminate: ignore,
+    isDiscovered: () => false,
+  });
   const channel: Channel = {
     maxPayload: 1_300,
     maxRequest: 65_536,

@@ -28,6 +28,7 @@ function observer() {
   const random = seededRandom(1);
   const list = new MemberList({ clock, random, forgetAfterMs: 1e9, onChange: () => {} });
   const suspicion = new Suspicion({
+    isDiscovered: () => false,
     list,
     clock,
     ticks: () => tick,
