@@ -16,7 +16,10 @@ const HINT = 'set redis.url to an address that leads only to the primary, and re
 export class ReplicaWarning {
   readonly #clock: Clock;
   readonly #logger: Logger;
-  /** The monotonic time from which a replica causes the warning. A new process does not wait. */
+  /**
+   * The monotonic time from which a replica causes the warning. It is undefined while the server is
+   * a primary, and starts in the past, so that a new process on a replica warns immediately.
+   */
   #warnsFrom: number | undefined = Number.NEGATIVE_INFINITY;
   #isActive = false;
 

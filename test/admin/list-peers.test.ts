@@ -18,7 +18,7 @@ describe('peers', () => {
         discovery: 'file',
         visibleShare: 0.75,
         isIsolated: false,
-        failures: { lacksAcks: false },
+        failures: { arePingsUnanswered: false },
         peers: [
           {
             address: '10.1.2.4:7946',

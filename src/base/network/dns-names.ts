@@ -24,7 +24,7 @@ interface FollowedName {
   /** Ends the lookups, without waiting for a pending lookup. */
   readonly stop: () => void;
   readonly history: LookupHistory;
-  /** Returns why the lookups fail, while the log warns of that. */
+  /** Returns why the lookups fail, or undefined if they succeed. */
   readonly failure: () => string | undefined;
 }
 

@@ -27,7 +27,7 @@ export type OwnedMembership = Membership &
     | 'joined'
     | 'isTaken'
     | 'isIsolated'
-    | 'lacksAcks'
+    | 'arePingsUnanswered'
     | 'fleetSize'
     | 'stop'
   >;

@@ -21,11 +21,11 @@ export interface PeersStatus {
 /** What does not work for an instance, apart from what the states of its peers show. */
 export interface PeerFailures {
   /** Why the source of the peers' addresses cannot be read. */
-  readonly discovery?: string | undefined;
+  readonly discoveryError?: string | undefined;
   /** Why etcd is unavailable, while that keeps the instance from leading. */
-  readonly etcd?: string | undefined;
+  readonly etcdError?: string | undefined;
   /** Whether peers are running, but do not answer pings. */
-  readonly lacksAcks: boolean;
+  readonly arePingsUnanswered: boolean;
 }
 
 /** A known peer, which may be dead or gone. */

@@ -9,10 +9,12 @@ export interface StoreNodeTotals extends StoreNodeState {
 }
 
 /** An instance reports the worst state in which any of its workers sees a node. */
-const SEVERITY = { up: 0, recovering: 1, replica: 2, waiting: 3, unreachable: 4 } as const;
+const SEVERITY = { up: 0, recovering: 1, waiting: 2, unreachable: 3 } as const;
 
-function severityOf({ state, isReplica }: StoreNodeState): number {
-  return Math.max(SEVERITY[state], isReplica ? SEVERITY.replica : SEVERITY.up);
+/** Combines what two processes report about a node. Each has its own connection. */
+function worseOf(a: StoreNodeState, b: StoreNodeState): StoreNodeState {
+  const worse = SEVERITY[b.state] > SEVERITY[a.state] ? b : a;
+  return a.isReplica || b.isReplica ? { ...worse, isReplica: true } : worse;
 }
 
 /**
@@ -43,8 +45,7 @@ export class StoreNodeSeries {
     const current = new Map<string, StoreNodeState>();
     for (const seen of this.#readStates()) {
       const known = current.get(seen.node);
-      const isWorse = known === undefined || severityOf(seen) > severityOf(known);
-      if (isWorse) current.set(seen.node, seen);
+      current.set(seen.node, known === undefined ? seen : worseOf(known, seen));
     }
 
     this.#family.removeIf(([node = '']) => !current.has(node));

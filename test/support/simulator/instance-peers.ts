@@ -25,7 +25,7 @@ class FixedMembership implements OwnedMembership {
   readonly isReached = true;
   readonly isTaken = false;
   readonly isIsolated = false;
-  readonly lacksAcks = false;
+  readonly arePingsUnanswered = false;
 
   constructor(self: Peer, addresses: readonly string[]) {
     const others = addresses.filter((address) => address !== self.address);

@@ -28,6 +28,14 @@ describe('the series of a node of Redis', () => {
     ]);
   });
 
+  it('keep the report of one worker on a replica, whatever the others see', () => {
+    const recovering = { ...UP, state: 'recovering' } as const;
+    const metrics = metricsOf(() => [UP, { ...UP, isReplica: true }, recovering]);
+
+    const { state, isReplica } = metrics.totals().storeNodes.get('a:1') ?? {};
+    assert.deepEqual([state, isReplica], ['recovering', true]);
+  });
+
   it('are dropped when it leaves, and count from zero when it returns', async () => {
     let nodes = [UP];
     const metrics = metricsOf(() => nodes);

@@ -138,7 +138,8 @@ export class RouteLatency {
    * up. A route of long polls also has many clients that give up, but it answers those that stay.
    */
   get isSilent(): boolean {
-    if (this.#recent.length < KEPT_SECONDS || this.#calmSeconds >= RECOVERY.seconds) return false;
+    const haveWaitsStopped = this.#calmSeconds >= RECOVERY.seconds;
+    if (this.#recent.length < KEPT_SECONDS || haveWaitsStopped) return false;
     if (countOf(this.#usual.answered) >= MIN_USUAL_ANSWERS) return false;
 
     const { answered, failed } = this.#recent.reduce(join);

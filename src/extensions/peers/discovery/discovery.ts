@@ -4,7 +4,7 @@
 export interface Discovery {
   /** The name of the source: `hosts`, `file`, `dns`, `redis` or `etcd`. */
   readonly source: string;
-  /** Why the source cannot be read, while the log warns of that. A fixed list has no failures. */
+  /** Why the source cannot be read, or undefined if it can. */
   readonly failure?: string | undefined;
   /**
    * Calls `found` with all addresses (`host:port`, with or without this instance), at once and

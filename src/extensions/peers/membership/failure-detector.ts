@@ -76,8 +76,8 @@ export class FailureDetector {
     this.#phase = options.random.below(PERIOD_TICKS);
   }
 
-  /** Whether running peers do not answer pings, which the log has then warned of. */
-  get lacksAcks(): boolean {
+  /** Whether running peers have left many pings in a row unanswered. */
+  get arePingsUnanswered(): boolean {
     return this.#missingAcks >= MAX_MISSING_ACKS;
   }
 
@@ -113,7 +113,7 @@ export class FailureDetector {
     const record = list.present.next();
     this.#probe = undefined;
     if (record === undefined) {
-      // No peer is left whose ack could end the series.
+      // Only an ack resets this count otherwise, and no peer is left to send one.
       this.#missingAcks = 0;
       return;
     }

@@ -171,8 +171,8 @@ export class Swim implements Membership {
     return this.#isolation.isIsolated;
   }
   /** Whether peers are running, but none of them has answered a ping for about 15 s. */
-  get lacksAcks(): boolean {
-    return this.#failureDetector.lacksAcks;
+  get arePingsUnanswered(): boolean {
+    return this.#failureDetector.arePingsUnanswered;
   }
 
   /** Starts the protocol. The channel must be able to send. */

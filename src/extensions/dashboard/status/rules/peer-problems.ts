@@ -36,11 +36,11 @@ function isolationProblem(): Problem {
 export function peerFailureProblems({ peerFailures }: SnapshotData): Problem[] {
   if (peerFailures === undefined) return [];
 
-  const { etcd, lacksAcks, discovery } = peerFailures;
+  const { etcdError, arePingsUnanswered, discoveryError } = peerFailures;
   return [
-    ...(etcd === undefined ? [] : [etcdProblem(etcd)]),
-    ...(lacksAcks ? [pingProblem()] : []),
-    ...(discovery === undefined ? [] : [discoveryProblem(discovery)]),
+    ...(etcdError === undefined ? [] : [etcdProblem(etcdError)]),
+    ...(arePingsUnanswered ? [pingProblem()] : []),
+    ...(discoveryError === undefined ? [] : [discoveryProblem(discoveryError)]),
   ];
 }
 

@@ -53,7 +53,7 @@ export function storeProblems(store: Store, limits: Limits, decisions: Decisions
 
   const { limitsInFallback = [] } = decisions;
   const inFallback = limitsInFallback.filter(({ sharing }) => sharing === 'redis');
-  const nextStep = 'See the log, and check the load of Redis and the network';
+  const nextStep = 'See the log, and check the load of Redis and the network to it';
   return [...fallbackProblems(inFallback, nextStep), ...errorProblems(store, decisions)];
 }
 
