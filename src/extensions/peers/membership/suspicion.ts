@@ -81,9 +81,10 @@ export class Suspicion {
   }
 
   /**
-   * Whether to keep an update about an unknown peer. Stopped peers are ignored, or each new instance
-   * would inherit their records. A goodbye is kept while discovery still lists the address, as DNS
-   * does after a pod was deleted. The silent address would otherwise count as a missing peer.
+   * Whether to keep an update about an unknown peer. Stopped peers are ignored, or each new
+   * instance would inherit their records. A goodbye is kept while discovery still lists the
+   * address, as DNS does after a pod was deleted. The silent address would otherwise count as a
+   * missing peer.
    */
   #deservesRecord({ address, state, ageMs }: Update): boolean {
     const { list, isDiscovered } = this.#options;

@@ -48,7 +48,7 @@ function etcdProblem(cause: string): Problem {
   return bad(
     'etcd is unavailable',
     cause,
-    'This instance leads no keys. Keys without a leader follow the onFailure setting of their limit',
+    'This instance leads no keys. For keys without a leader, the onFailure setting decides',
     'Check etcd. Sluice reconnects by itself',
   );
 }
