@@ -49,6 +49,13 @@ export function denialLines({ denials, denialsUnknown }: SearchMatch): string[] 
   return denials.map((each) => printable(`denied by ${each.limit}: ${denialsText(each)}`));
 }
 
+/** Says that the history omits limits in shadow mode, so that its silence proves nothing. */
+export function shadowLines({ denials }: SearchMatch, limits: readonly LimitSummary[]): string[] {
+  const names = limits.filter(({ mode }) => mode === 'shadow').map(({ name }) => name);
+  if (denials === undefined || names.length === 0) return [];
+  return [`denials in shadow mode are not recorded, so see the log for: ${names.join(', ')}`];
+}
+
 function denialsText({ count, firstAt, lastAt, lastAddress }: RecentDenials): string {
   const last = `at ${withoutMilliseconds(lastAt)} from ${lastAddress}`;
   if (count === 1) return `1 request, ${last}`;

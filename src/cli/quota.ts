@@ -22,6 +22,7 @@ import {
   limitTitle,
   matchLine,
   quotaLines,
+  shadowLines,
   skippedLine,
   unknownPlanLines,
 } from './quota-text.ts';
@@ -130,6 +131,7 @@ async function printMatches(
   const lines = matches.flatMap((match) => [
     matchLine(match),
     ...denialLines(match),
+    ...shadowLines(match, limits),
     ...unknownPlanLines(match),
     ...limits.flatMap((limit) => limitLines(match, limit, match === toChange ? moment : '')),
   ]);

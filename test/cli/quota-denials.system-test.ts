@@ -6,6 +6,7 @@ import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { startRedis } from '../support/servers/redis.ts';
 import type { RedisCluster } from '../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -65,5 +66,26 @@ describe('sluice quota', () => {
     const unknown = await sluice(current, ['quota', ACME]);
     assert.equal(unknown.code, 0);
     assert.match(unknown.stdout, /^earlier denials: see the log, because they could not be read/m);
+  });
+
+  it('does not suggest that a limit in shadow mode had no denials', async () => {
+    await using redis = await startRedis();
+    await using gateway = await startInProcess({
+      redis: { url: redis.url, timeout: PATIENCE },
+      customers: 'header:x-api-key',
+      routes: [{ respond: {}, limits: ['trial', 'enforced'] }],
+      limits: {
+        trial: { key: 'header:x-api-key', rate: '1/1h', mode: 'shadow' },
+        enforced: { key: 'header:x-api-key', rate: '100/1h' },
+      },
+    });
+    await sluice(gateway, ['customer', 'add', '--label', 'Acme'], KEY);
+    for (let i = 0; i < 3; i++)
+      await request({ port: gateway.port, headers: { 'x-api-key': KEY } });
+
+    const { stdout } = await sluice(gateway, ['quota', 'Acme']);
+    assert.match(stdout, /^denials in shadow mode are not recorded, so see the log for: trial$/m);
+    const ofEnforced = await sluice(gateway, ['quota', 'Acme', '--limit', 'enforced']);
+    assert.doesNotMatch(ofEnforced.stdout, /shadow/);
   });
 });

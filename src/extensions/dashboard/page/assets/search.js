@@ -119,7 +119,8 @@ function denialsSection({ denials = [], denialsUnknown }) {
   if (denials.length === 0) {
     const text =
       'No denials recorded in the last 24 hours. ' +
-      'A flood or an outage of Redis can leave gaps, which only the log fills.';
+      'A flood or an outage of Redis can leave gaps, which only the log fills. ' +
+      'Denials in shadow mode are only in the log.';
     return el('p', { class: 'quota quiet' }, text);
   }
 
