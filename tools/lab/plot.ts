@@ -97,7 +97,7 @@ const FLOOD: Panel = {
   value: ({ excess }) => 100 * excess,
 };
 
-const TITLE = 'Decision time, messages and accuracy by the number of instances (lower is better)';
+const TITLE = 'Cost and error by the number of instances (lower is better)';
 
 // All sizes are in pixels.
 const PADDING = 20;
