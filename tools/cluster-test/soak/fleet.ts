@@ -1,7 +1,10 @@
 /** What happens to the release during a soak test, and the setup in which it happens. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseDuration } from '../../../src/base/units.ts';
+import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { Values } from '../../../test/support/docs/main-path.ts';
 import { mergeValues, RECOMMENDED } from '../../../test/support/docs/main-path.ts';
@@ -41,6 +44,11 @@ const RAISED: Counts = {
   address: Math.round(1.1 * LIMITS.address),
 };
 
+const CUSTOMERS = 50_000;
+const REGISTER_CUSTOMERS = readFileSync(join(import.meta.dirname, 'register-customers.ts'), 'utf8');
+/** The sorted set that has one member for each customer, with the key prefix of the example. */
+const CUSTOMERS_KEY = redisKeys('shop').recordIds;
+
 /** What the analysis must know about a period. */
 export type Rules = Omit<Period, 'name' | 'startedAt'>;
 
@@ -75,6 +83,9 @@ export class Fleet {
     await this.#release.startUpstream(1);
     await install(this.#release, await this.#readValues());
     await waitForRedisPods(this.#release);
+
+    const register = 'kubectl exec deploy/sluice -- node --input-type=module-typescript -e "$@"';
+    await this.#release.sandbox.run(register, [REGISTER_CUSTOMERS, String(CUSTOMERS)]);
   }
 
   /** Returns each event once. The first event gives each pod this number of workers. */
@@ -120,6 +131,14 @@ export class Fleet {
         rules: { hasOutage: true },
         run: async () => {
           await this.#crashPrimary();
+          await sleep(WINDOW_MS);
+        },
+      },
+      {
+        name: 'a primary restarts empty',
+        rules: { hasOutage: true },
+        run: async () => {
+          await this.#restartPrimaryEmpty();
           await sleep(WINDOW_MS);
         },
       },
@@ -183,14 +202,14 @@ export class Fleet {
     });
   }
 
-  /** Returns the pod of the primary that has the counter of an API key. */
-  async #findPrimaryOf(apiKey: string): Promise<string> {
+  /** Returns the pod of the primary that has the Redis key with this pattern. */
+  async #findPrimaryOf(pattern: string): Promise<string> {
     const script = `for pod in redis-{0..5}; do
       kubectl exec $pod -- redis-cli info replication | grep -q role:master || continue
       if kubectl exec $pod -- redis-cli --scan --pattern "$1" | grep -q .; then echo $pod; fi
     done`;
-    const pod = await this.#release.sandbox.run(script, [`*:c:per-key:*${hashText(apiKey)}*`]);
-    assert.match(pod, /^redis-\d$/, `exactly one primary must have the counter of ${apiKey}`);
+    const pod = await this.#release.sandbox.run(script, [pattern]);
+    assert.match(pod, /^redis-\d$/, `exactly one primary must have ${pattern}`);
     return pod;
   }
 
@@ -200,7 +219,7 @@ export class Fleet {
    */
   async #crashPrimary(): Promise<void> {
     const release = this.#release;
-    const pod = await this.#findPrimaryOf(ONE_CONNECTION_KEY);
+    const pod = await this.#findPrimaryOf(`*:c:per-key:*${hashText(ONE_CONNECTION_KEY)}*`);
     const healthyPod = pod === 'redis-0' ? 'redis-1' : 'redis-0';
 
     await freezeRedis(release, pod);
@@ -213,5 +232,36 @@ export class Fleet {
       return nodes.filter((node) => /slave .* connected$/.test(node)).length === 3;
     });
     await waitForRedisPods(release);
+  }
+
+  /**
+   * Restarts a primary without its data, before its replica takes over, so that both are empty. It
+   * picks the primary that has the customers, which the instances must then write back.
+   */
+  async #restartPrimaryEmpty(): Promise<void> {
+    const { sandbox } = this.#release;
+    const pod = await this.#findPrimaryOf(CUSTOMERS_KEY);
+    const redisCli = (...args: string[]): Promise<string> =>
+      sandbox.run(`kubectl exec ${pod} -- redis-cli "$@"`, args).catch(() => '');
+    const forbidFailover = `for pod in redis-{0..5}; do
+      kubectl exec $pod -- redis-cli config set cluster-replica-no-failover "$1"
+    done`;
+    const readRunId = async () => /run_id:\w+/.exec(await redisCli('info', 'server'))?.[0];
+    const oldRunId = await readRunId();
+
+    await sandbox.run(forbidFailover, ['yes']);
+    await sandbox.run(`kubectl exec ${pod} -- rm -rf /data/appendonlydir /data/dump.rdb`);
+    // The container ends with Redis, so this command reports an error.
+    await redisCli('shutdown', 'nosave', 'now');
+    await waitUntil(`${pod} has restarted`, async () => {
+      return ![undefined, oldRunId].includes(await readRunId());
+    });
+    await waitUntil('all customers are back', async () => {
+      return Number(await redisCli('zcard', CUSTOMERS_KEY)) === CUSTOMERS;
+    });
+    assert.match(await redisCli('role'), /^master/, 'the replica must not take over');
+
+    await sandbox.run(forbidFailover, ['no']);
+    await waitForRedisPods(this.#release);
   }
 }
