@@ -350,6 +350,14 @@ describe('the verdict', () => {
     assert.doesNotMatch(healthyOf(others([{}])).join(), /instances/);
   });
 
+  it('names an unreachable peer, and does not promise onFailure to random-leaders', () => {
+    const peer = { address: '10.0.0.3:7946', incarnation: AT, state: 'dead', since: AT } as const;
+    const peers = { visibleShare: 0.5, peers: [peer], leaders: [] };
+    const [addresses, effect] = verdictOf({ ...idle, peers }).problems[0]?.details ?? [];
+    assert.equal(addresses, peer.address);
+    assert.match(effect ?? '', /random-leaders.*whole limit/);
+  });
+
   it('advises to start a server only while it is failing', () => {
     const adviceOf = (changes: Changes) =>
       verdictOf({ ...idle, ...changes }).problems[0]?.details.join() ?? '';

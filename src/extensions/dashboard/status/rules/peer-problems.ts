@@ -1,4 +1,5 @@
 /** Reports that this instance cannot reach its peers, their discovery or etcd. */
+import { listed } from '../../presentation/format.js';
 import type { SnapshotData } from '../../snapshot/snapshot-schema.ts';
 import type { Problem } from '../verdict-schema.ts';
 import { bad, warn } from './problem.ts';
@@ -6,21 +7,27 @@ import { bad, warn } from './problem.ts';
 /** @param all the number of instances, including this one */
 export function peerProblems(report: SnapshotData['peers'], all: number): Problem[] {
   const { peers, visibleShare, isIsolated } = report;
-  const dead = peers.filter(({ state }) => state === 'dead').length;
-  const suspect = peers.filter(({ state }) => state === 'suspect').length;
-  if (dead > 0 || visibleShare < 1) {
-    const title = `${dead} of ${all} instances are unreachable`;
-    return [
-      bad(
-        title,
-        'Each limit applies its onFailure setting to the unreachable instances’ share of ' +
-          'the quota',
-        'Check these instances, and the network between them',
-      ),
-    ];
-  }
+  const addressesOf = (wanted: string): string[] =>
+    peers.filter(({ state }) => state === wanted).map(({ address }) => address);
+
+  const dead = addressesOf('dead');
+  if (dead.length > 0 || visibleShare < 1) return [unreachableProblem(dead, all)];
   if (isIsolated) return [isolationProblem()];
-  return suspect > 0 ? [warn(`${suspect} of ${all} instances do not respond`)] : [];
+
+  const suspect = addressesOf('suspect');
+  if (suspect.length === 0) return [];
+  return [warn(`${suspect.length} of ${all} instances do not respond`, listed(suspect))];
+}
+
+function unreachableProblem(addresses: readonly string[], all: number): Problem {
+  return bad(
+    `${addresses.length} of ${all} instances are unreachable`,
+    listed(addresses),
+    'Limits may follow their onFailure setting. With random-leaders, instances that are still ' +
+      'running allow the whole limit a second time',
+    'Check these instances, the network, and the log, which shows if peers.secret differs. ' +
+      'If an instance will not return, remove it from peers.discovery',
+  );
 }
 
 /** Isolation is only a warning, because it does no harm if the other instances have stopped. */
@@ -57,8 +64,9 @@ function pingProblem(): Problem {
   return bad(
     'Running peers do not answer pings',
     'Counts may not reach all instances, so clients can exceed their limits',
-    'Check that no firewall blocks the port of peers.listen, and that peers.advertise is right. ' +
-      'With peers.transport: udp, open the port for both TCP and UDP',
+    'Check that no firewall blocks the port of peers.listen. With peers.transport: udp, open it ' +
+      'for both TCP and UDP',
+    'Check that all instances have the same peers.transport, and a correct peers.advertise',
   );
 }
 
