@@ -1,5 +1,6 @@
 /** Parses a line in the common or combined log format of Apache, nginx and Traefik. */
 import { canonicalIp } from '../../../base/network/ip-address.ts';
+import { normalizeHost } from '../../../request/host.ts';
 import type { LogEntry, ParsedLine } from './log-entry.ts';
 import { isLoggedValue, NO_NAMES } from './log-entry.ts';
 import { parseLogTime } from './log-time.ts';
@@ -30,6 +31,9 @@ export function parseCombinedLine(line: string): ParsedLine {
   const address = canonicalIp(first);
   const client = address ?? canonicalIp(second);
   if (client === undefined) return { error: 'no client address at the start' };
+  if (address === undefined && normalizeHost(first) === undefined) {
+    return { error: 'unknown prefix before the client address' };
+  }
 
   const timeText = line.slice(open + ' ['.length, close);
   const time = parseLogTime(timeText);

@@ -1,19 +1,18 @@
 /**
  * Reads access logs from files or standard input, and yields their requests in the order of time.
  */
-import type { Stats } from 'node:fs';
-import { createReadStream, statSync } from 'node:fs';
-import { pipeline } from 'node:stream';
-import { createGunzip } from 'node:zlib';
 import { SluiceError } from '../../../base/errors.ts';
-import { unreadableReason } from '../../../config/pem-files.ts';
 import { showCount } from '../numbers.ts';
 import type { Progress } from '../progress.ts';
+import { ContainerLines } from './container-lines.ts';
 import { denialsLeftOutBy } from './json-format.ts';
-import { LineSplitter, MAX_LINE } from './line-splitter.ts';
+import { MAX_LINE } from './line-splitter.ts';
 import type { ParsedLine } from './log-entry.ts';
+import { isRegularFile, linesOf, nameOf, sizeOf } from './log-files.ts';
 import { lineParser } from './log-formats.ts';
-import type { TimedRequest } from './request-sorter.ts';
+import type { UnreadLog } from './merge-logs.ts';
+import { mergeLogs } from './merge-logs.ts';
+import type { LoggedRequest, TimedRequest } from './request-sorter.ts';
 import { RequestSorter } from './request-sorter.ts';
 
 interface BadLine {
@@ -24,10 +23,10 @@ interface BadLine {
   readonly text: string;
 }
 
+/** A file is searched for its first request in this many lines, which are then read again. */
+const LINES_SEARCHED = 10_000;
 const BAD_LINES_SHOWN = 5;
 const BAD_TEXT_SHOWN = 80;
-/** The first bytes of every gzip file (RFC 1952, section 2.3.1). */
-const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
 
 /**
  * Reads access logs, compressed or not, in bounded memory, and sorts their requests by start time:
@@ -36,6 +35,7 @@ const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
 export class LogReader {
   readonly #files: readonly string[];
   readonly #parseLine: (line: string) => ParsedLine;
+  readonly #hasPattern: boolean;
   readonly #sorter = new RequestSorter();
   /** Up to two addresses of clients, which is enough to tell whether there are several. */
   readonly #clients = new Set<string>();
@@ -45,13 +45,14 @@ export class LogReader {
   readonly report;
 
   /**
-   * @param files `-` is standard input
+   * @param files in any order; `-` is standard input
    * @param pattern describes the lines, if their format is not a known one
    * @throws SluiceError SLUICE_USAGE if the pattern is invalid
    */
   constructor(files: readonly string[], pattern?: string) {
     this.#files = files;
     this.#parseLine = lineParser(pattern);
+    this.#hasPattern = pattern !== undefined;
     this.report = {
       logs: files,
       lines: {
@@ -90,23 +91,18 @@ export class LogReader {
    */
   async *read(progress: Progress): AsyncGenerator<readonly TimedRequest[]> {
     const size = sizeOf(this.#files);
-    for (const file of this.#files) {
-      const splitter = new LineSplitter();
-      let lineNumber = 0;
-      const parse = (lines: readonly string[]) =>
-        lines.flatMap((line) => {
-          lineNumber += 1;
-          return this.#parse(line, file, lineNumber);
-        });
+    const logs: UnreadLog[] = [];
+    // The names decide between equal times, so that the order of the arguments has no effect.
+    for (const file of this.#files.toSorted()) {
+      logs.push({ startMs: await this.#startOf(file), pieces: this.#requestsIn(file) });
+    }
 
-      for await (const piece of this.#unzip(file)) {
-        yield this.#timed(parse(splitter.push(piece)));
-        progress(
-          size && Math.min(1, this.#bytesRead / size),
-          `${showCount(this.report.lines.read)} lines`,
-        );
-      }
-      yield this.#timed(parse(splitter.end()));
+    for await (const requests of mergeLogs(logs)) {
+      yield this.#timed(requests.flatMap((request) => this.#sorter.push(request)));
+      progress(
+        size && Math.min(1, this.#bytesRead / size),
+        `${showCount(this.report.lines.read)} lines`,
+      );
     }
     yield this.#timed(this.#sorter.end());
 
@@ -114,68 +110,67 @@ export class LogReader {
     this.report.behindOneProxy = this.#clients.size === 1 && this.#isForwarded;
   }
 
-  /** Yields the content of a file. If gzip is damaged, yields the part before the damage. */
-  async *#unzip(file: string): AsyncGenerator<Buffer> {
-    const pieces = this.#readFile(file);
-    let { value: head } = await pieces.next();
-    // A pipe may deliver a single byte.
-    while (head?.length === 1) {
-      const { value: more } = await pieces.next();
-      if (more === undefined) break;
-      head = Buffer.concat([head, more]);
-    }
-    if (head === undefined) return;
+  /**
+   * Returns the time of the first request in a file, and closes the file again. Returns negative
+   * infinity if it finds no request, and for a pipe, which can be read only once.
+   */
+  async #startOf(file: string): Promise<number> {
+    if (!isRegularFile(file)) return Number.NEGATIVE_INFINITY;
 
-    if (!GZIP_MAGIC.equals(head.subarray(0, GZIP_MAGIC.length))) {
-      yield head;
-      yield* pieces;
-      return;
-    }
-
-    const compressed = async function* (first: Buffer): AsyncGenerator<Buffer> {
-      yield first;
-      yield* pieces;
-    };
-    try {
-      // The error reaches the loop, too.
-      for await (const piece of pipeline(compressed(head), createGunzip(), () => {}))
-        yield piece as Buffer;
-    } catch (error) {
-      if (error instanceof SluiceError) throw error;
-      this.report.lines.broken.push({
-        file,
-        reason: `truncated or damaged gzip: ${unreadableReason(error)}`,
-      });
-    }
-  }
-
-  async *#readFile(file: string): AsyncGenerator<Buffer, undefined> {
-    try {
-      for await (const piece of file === '-' ? process.stdin : createReadStream(file)) {
-        this.#bytesRead += (piece as Buffer).length;
-        yield piece as Buffer;
+    const container = new ContainerLines();
+    let searched = 0;
+    for await (const lines of linesOf(file, { onRead() {}, onDamage() {} })) {
+      for (const line of lines) {
+        const parsed = this.#parseReadings(container.unwrap(line));
+        if (parsed !== 'other' && 'entry' in parsed) return parsed.entry.atMs;
       }
-    } catch (error) {
-      throw unreadable(file, error);
+      searched += lines.length;
+      if (searched >= LINES_SEARCHED) break;
     }
+    return Number.NEGATIVE_INFINITY;
   }
 
-  /** Returns the requests that are next in order, if any. */
-  #parse(text: string, file: string, line: number): readonly TimedRequest[] {
+  /** Yields the requests in each piece of a file. A line is parsed only when it is needed. */
+  async *#requestsIn(file: string): UnreadLog['pieces'] {
+    const container = new ContainerLines();
+    let lineNumber = 0;
+    const parse = (line: string) => this.#parse(container.unwrap(line), file, ++lineNumber);
+    const pieces = linesOf(file, {
+      onRead: (bytes) => {
+        this.#bytesRead += bytes;
+      },
+      onDamage: (reason) => this.report.lines.broken.push({ file, reason }),
+    });
+    for await (const lines of pieces) yield lines.values().flatMap(parse);
+  }
+
+  /** Returns the request in the first reading of a line that has one, or else why there is none. */
+  #parseReadings(readings: readonly string[]): ParsedLine {
+    let failure: ParsedLine | undefined;
+    // A pattern may describe the prefixes, too. A known format could take a prefix for a host.
+    for (const text of this.#hasPattern ? readings : readings.toReversed()) {
+      if (text.length > MAX_LINE) return { error: `longer than ${MAX_LINE / 1024} KiB` };
+
+      const parsed = this.#parseLine(text);
+      if (parsed !== 'other' && 'entry' in parsed) return parsed;
+      if (failure === undefined || parsed === 'other') failure = parsed;
+    }
+    return failure ?? 'other';
+  }
+
+  /** Counts a line, and returns its request, if it has one. */
+  #parse(readings: readonly string[], file: string, line: number): readonly LoggedRequest[] {
     const { report } = this;
     const { lines } = report;
     lines.read += 1;
-    const leftOut = denialsLeftOutBy(text);
+    const leftOut = denialsLeftOutBy(readings.at(-1) ?? '');
     if (leftOut > 0) {
       report.missingDenials += leftOut;
       lines.other += 1;
       return NONE;
     }
 
-    const parsed =
-      text.length > MAX_LINE
-        ? { error: `longer than ${MAX_LINE / 1024} KiB` }
-        : this.#parseLine(text);
+    const parsed = this.#parseReadings(readings);
     if (parsed === 'other') {
       lines.other += 1;
       return NONE;
@@ -183,6 +178,7 @@ export class LogReader {
     if ('error' in parsed) {
       lines.bad += 1;
       if (lines.firstBad.length < BAD_LINES_SHOWN) {
+        const [text = ''] = readings;
         const plain = harmless(text.slice(0, BAD_TEXT_SHOWN));
         lines.firstBad.push({
           file,
@@ -202,7 +198,7 @@ export class LogReader {
     if (entry.client === undefined) report.withoutClient += 1;
     else if (this.#clients.size < 2) this.#clients.add(entry.client);
     if (entry.headers['x-forwarded-for'] !== undefined) this.#isForwarded = true;
-    return this.#sorter.push({ entry, file, line });
+    return [{ entry, file, line }];
   }
 
   /** Extends the time that the report covers to the requests, and returns them. */
@@ -235,36 +231,4 @@ const NONE: readonly never[] = [];
 /** Removes queries, which may be secret, and control characters, which can change a terminal. */
 function harmless(text: string): string {
   return text.replace(/\?[^\s"]+/g, '?…').replace(/\p{C}/gu, '?');
-}
-
-function nameOf(file: string): string {
-  return file === '-' ? 'standard input' : file;
-}
-
-/** Bytes of all files together; undefined if one is a stream. */
-function sizeOf(files: readonly string[]): number | undefined {
-  let sum = 0;
-  for (const file of files) {
-    if (file === '-') return undefined;
-    const stats = statOf(file);
-    if (stats.isDirectory()) throw new SluiceError('SLUICE_USAGE', `${file} is a directory`);
-    if (!stats.isFile()) return undefined;
-    sum += stats.size;
-  }
-  return sum;
-}
-
-function statOf(file: string): Stats {
-  try {
-    return statSync(file);
-  } catch (error) {
-    throw unreadable(file, error);
-  }
-}
-
-function unreadable(file: string, error: unknown): SluiceError {
-  const name = nameOf(file);
-  return new SluiceError('SLUICE_USAGE', `${name} cannot be read: ${unreadableReason(error)}`, {
-    cause: error,
-  });
 }

@@ -44,6 +44,11 @@ export class RequestSorter {
      * previous request.
      */
     late: 0,
+    /**
+     * Late requests whose duration does not explain the delay. They come in long runs, as in the
+     * logs of two servers in one file, and a run is replayed as a burst that never happened.
+     */
+    misplaced: 0,
     /** The greatest delay of a late request, in milliseconds. */
     latestMs: 0,
   };
@@ -73,9 +78,10 @@ export class RequestSorter {
   }
 
   #next(request: LoggedRequest): readonly TimedRequest[] {
-    const { atMs, wholeSecond } = request.entry;
+    const { atMs, wholeSecond, durationMs = 0 } = request.entry;
     if (atMs < this.#released) {
       this.disorder.late += 1;
+      if (atMs + durationMs < this.#released) this.disorder.misplaced += 1;
       this.disorder.latestMs = Math.max(this.disorder.latestMs, this.#released - atMs);
     } else {
       this.#released = atMs;

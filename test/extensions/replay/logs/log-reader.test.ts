@@ -142,7 +142,7 @@ describe('requests in order', () => {
         [5, 8_000],
       ],
     );
-    assert.deepEqual(order.disorder, { outOfOrder: 1, late: 1, latestMs: 5_000 });
+    assert.deepEqual(order.disorder, { outOfOrder: 1, late: 1, misplaced: 1, latestMs: 5_000 });
   });
 
   it('of the same whole second are spread over it, in the order of the log', () => {
