@@ -3,7 +3,7 @@ import { systemClock } from '../base/clock.ts';
 import { progressLines } from '../extensions/replay/progress.ts';
 import type { NamedConfig } from '../extensions/replay/replay.ts';
 import { replay } from '../extensions/replay/replay.ts';
-import { replayText } from '../extensions/replay/replay-text.ts';
+import { replayText, warningLines } from '../extensions/replay/replay-text.ts';
 import type { Spread } from '../extensions/replay/unshared-fleet.ts';
 import { normalizeHost } from '../request/host.ts';
 import { configFromFile, configFromFlags } from './configs.ts';
@@ -62,6 +62,9 @@ export async function replayCommand(flags: ReplayFlags): Promise<number> {
     fleet: hosts === undefined ? undefined : { hosts, spread },
     progress: progressLines('replay', systemClock, process.stderr),
   });
+  if (flags.json === true) {
+    for (const warning of warningLines(result)) process.stderr.write(`${warning}\n`);
+  }
   await print(
     flags.json === true ? `${JSON.stringify(result, undefined, 2)}\n` : replayText(result),
   );

@@ -1,16 +1,31 @@
-/** `sluice suggest`: proposes a limit for each client address, from access logs. */
+/** `sluice suggest`: proposes a limit for each IP address or other key, from access logs. */
 import assert from 'node:assert/strict';
 import { systemClock } from '../base/clock.ts';
 import type { Config } from '../config/config.ts';
+import { formatPart } from '../config/key-sources.ts';
 import { showPart, showWhole } from '../extensions/replay/numbers.ts';
 import { progressLines } from '../extensions/replay/progress.ts';
 import type { ReplayResult } from '../extensions/replay/replay.ts';
 import { replay } from '../extensions/replay/replay.ts';
-import { aligned, logLines } from '../extensions/replay/replay-text.ts';
+import {
+  aligned,
+  logLines,
+  misplacedText,
+  SHADOW_MODE_HINT,
+} from '../extensions/replay/replay-text.ts';
 import { StaticFiles } from '../extensions/replay/static-files.ts';
 import type { LimitReport } from '../extensions/replay/tally.ts';
 import { configFromFlags } from './configs.ts';
 import { EXIT_CODE_OF_USAGE, print, usageError } from './program.ts';
+import { shellWord } from './shell-word.ts';
+
+/** The flags of `sluice suggest`, as they were typed. */
+export interface SuggestFlags {
+  /** What the limit counts by, as for `sluice run`. */
+  readonly key?: string | undefined;
+  readonly trustedProxies?: string | undefined;
+  readonly pattern?: string | undefined;
+}
 
 /** The limits that are tried, in requests per minute. */
 const COUNTS = [10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000] as const;
@@ -24,25 +39,26 @@ const MIN_SECONDS = 60;
 const DIRECTORIES_SHOWN = 5;
 
 /**
- * Prints what each limit would have throttled. Returns the exit code: 2 if `--trusted-proxies` has
- * errors.
- * @throws SluiceError SLUICE_USAGE if a log cannot be read, or the logs are too short or have too
- *   few clients
+ * Prints what each limit would have throttled. Returns the exit code: 2 if `--key` or
+ * `--trusted-proxies` has errors.
+ * @throws SluiceError SLUICE_USAGE if a log cannot be read, or the logs lack the key, are out of
+ *   order, are too short or have too few clients
  */
 export async function suggestCommand(
   logs: readonly string[],
-  trustedProxies: string | undefined,
-  pattern?: string,
+  { key, trustedProxies, pattern }: SuggestFlags,
 ): Promise<number> {
   const loaded = configFromFlags({
     limit: '1/1m',
     upstream: 'http://localhost',
+    key,
     trustedProxies,
     env: {},
   });
   if (loaded === undefined) return EXIT_CODE_OF_USAGE;
 
   const candidates = { name: 'suggest', config: withCandidates(loaded.config) };
+  const countedBy = keyTextOf(candidates.config);
   const staticFiles = new StaticFiles();
   // One pass over the logs runs the candidates twice: `against` does not see static files.
   const result = await replay({
@@ -57,7 +73,7 @@ export async function suggestCommand(
   assert(result.against !== undefined);
   const all = result.result.limits;
   const withoutStatic = result.against.limits;
-  checkSample(result, clientsOf(all));
+  checkSample(result, countedBy);
 
   const tables =
     staticFiles.requests === 0
@@ -70,9 +86,37 @@ export async function suggestCommand(
         ];
   const proposal = lowestAcceptable(sparingBrowsers(all, withoutStatic)) ?? proposalAmong(all);
   const proxies = trustedProxies === undefined ? '' : ` --trusted-proxies ${trustedProxies}`;
-  const text = [...logLines(result), '', ...tables, '', `Proposal: --limit ${proposal}${proxies}`];
+  const keyFlag = key === undefined ? '' : ` --key ${shellWord(key)}`;
+  const text = [
+    ...logLines(result),
+    '',
+    countingLine(result, countedBy),
+    '',
+    ...tables,
+    '',
+    `Proposal: --limit ${proposal}${keyFlag}${proxies}`,
+  ];
   await print(`${text.join('\n')}\n`);
   return 0;
+}
+
+/** Returns the key of the candidates as it is written in `--key`. */
+function keyTextOf({ limits }: Config): string {
+  const [candidate] = limits.values();
+  assert(candidate !== undefined);
+  return candidate.key.map(formatPart).join(',');
+}
+
+/** Says what a client is in the tables, and how many requests they leave out. */
+function countingLine({ result }: ReplayResult, countedBy: string): string {
+  if (countedBy === 'ip') {
+    return 'Each IP address counts as one client, so the proposal may not fit a limit per API key.';
+  }
+
+  const leftOut = result.requests - (result.limits[0]?.requests ?? 0);
+  const counting = `Each value of ${countedBy} counts as one client.`;
+  if (leftOut === 0) return counting;
+  return `${counting} The proposal ignores ${showWhole(leftOut)} requests without a value.`;
 }
 
 function clientsOf(limits: readonly LimitReport[]): number {
@@ -119,11 +163,15 @@ function withoutStaticLines(limits: readonly LimitReport[], files: StaticFiles):
 /**
  * Replaces the limit of a configuration with one for each of the counts. They run in shadow mode,
  * so that one replay tries all of them without one hiding requests from another.
+ *
+ * They count only by the first source of a key such as `header:x-api-key|ip`. Among thousands of
+ * anonymous addresses, all customers together could be the 1% that a proposal may throttle.
  */
 function withCandidates(config: Config): Config {
   const candidates = [...config.limits.values()].flatMap((limit) =>
     COUNTS.map((count) => ({
       ...limit,
+      key: limit.key.map((sources) => sources.slice(0, 1)),
       name: `${count}/1m`,
       rates: [{ count, windowMs: 60_000 }],
       mode: 'shadow' as const,
@@ -136,12 +184,22 @@ function withCandidates(config: Config): Config {
   };
 }
 
-/** @throws SluiceError SLUICE_USAGE if the logs show too little traffic for a proposal */
-function checkSample(result: ReplayResult, clients: number): void {
-  if (result.withoutClient === result.lines.requests) {
+/** @throws SluiceError SLUICE_USAGE if the logs are not good enough for a proposal */
+function checkSample(result: ReplayResult, countedBy: string): void {
+  const isByAddress = countedBy === 'ip';
+  const clients = clientsOf(result.result.limits);
+  if (!isByAddress && clients === 0) {
+    throw usageError(
+      `the log lacks the key ${countedBy}, so there is no proposal (${SHADOW_MODE_HINT})`,
+    );
+  }
+  if (isByAddress && result.withoutClient === result.lines.requests) {
     const hint = 'in Envoy, set use_remote_address: true; with --pattern, add a group named client';
     throw usageError(`a proposal needs client addresses, but the log has none (${hint})`);
   }
+
+  const misplaced = misplacedText(result);
+  if (misplaced !== undefined) throw usageError(`no proposal: ${misplaced}`);
 
   const seconds = Math.floor((result.untilMs - result.fromMs) / 1_000);
   if (seconds < MIN_SECONDS) {
@@ -149,8 +207,9 @@ function checkSample(result: ReplayResult, clients: number): void {
     throw usageError(`${need}; this log covers ${seconds} s`);
   }
   if (clients < MIN_CLIENTS) {
-    const hint =
-      'behind a load balancer, log X-Forwarded-For, and add --trusted-proxies with its addresses';
+    const hint = isByAddress
+      ? 'behind a load balancer, log X-Forwarded-For, and add --trusted-proxies with its addresses'
+      : `each value of ${countedBy} is one client; ${SHADOW_MODE_HINT}`;
     throw usageError(`a proposal needs ${MIN_CLIENTS} clients, but found ${clients} (${hint})`);
   }
 }

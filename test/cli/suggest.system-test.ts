@@ -93,7 +93,7 @@ it('names the cause if a gzip file is damaged before its first request', async (
   writeFileSync(damaged, Buffer.from('\x1f\x8bnot compressed', 'latin1'));
 
   const message = /damaged\.log\.gz: truncated or damaged gzip: \w+/;
-  await assert.rejects(suggestCommand([damaged], undefined), { code: 'SLUICE_USAGE', message });
+  await assert.rejects(suggestCommand([damaged], {}), { code: 'SLUICE_USAGE', message });
 });
 
 it('does not take requests without an address for one client', async () => {
@@ -105,7 +105,7 @@ it('does not take requests without an address for one client', async () => {
   assert.match(stdout, /3 requests without a client address/);
   assert.match(stdout, /0 of 3 requests throttled/);
   assert.match(stdout, /skipped for 3 requests: the log does not contain client addresses/);
-  await assert.rejects(suggestCommand([envoy], undefined), /needs client addresses/);
+  await assert.rejects(suggestCommand([envoy], {}), /needs client addresses/);
 });
 
 it('proposes nothing for a short log, or one with only a load balancer’s address', async () => {
@@ -120,6 +120,9 @@ it('proposes nothing for a short log, or one with only a load balancer’s addre
     ],
   ] as const;
   for (const [file, proxies, message] of failures) {
-    await assert.rejects(suggestCommand([file], proxies), { code: 'SLUICE_USAGE', message });
+    await assert.rejects(suggestCommand([file], { trustedProxies: proxies }), {
+      code: 'SLUICE_USAGE',
+      message,
+    });
   }
 });

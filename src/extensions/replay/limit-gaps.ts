@@ -3,6 +3,7 @@
  * A replay skips the limit for such requests and says so, because a guess would be misleading.
  */
 import type { KeySource, LimitConfig } from '../../config/config.ts';
+import { formatSource } from '../../config/key-sources.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { LogEntry } from './logs/log-entry.ts';
 import { knowsHeader } from './logs/log-entry.ts';
@@ -15,6 +16,10 @@ export class LimitGaps {
   readonly #limit: LimitConfig;
   readonly #isHostKnown: boolean;
   readonly #missing = new Set<string>();
+  /** The sources of the key that the log has lacked for a request. */
+  readonly #unknownSources = new Set<KeySource>();
+  /** The sources of the key for which a request has had a value. */
+  readonly #foundSources = new Set<KeySource>();
   readonly #counts = {
     /** Requests that the limit was not applied to, because the log lacks what it depends on. */
     unjudged: 0,
@@ -73,6 +78,16 @@ export class LimitGaps {
     return { limit: this.#limit.name, ...this.#counts, missing: [...this.#missing].sort() };
   }
 
+  /**
+   * Names the sources of the key that the log lacks altogether. One request with a value is enough
+   * to rule that out, because some servers leave out the field for anonymous requests.
+   */
+  missingKey(): string[] {
+    return [...this.#unknownSources]
+      .filter((source) => !this.#foundSources.has(source))
+      .map(formatSource);
+  }
+
   /** Records what `match` and `except` read but the log lacks. Returns true if there is any. */
   #recordConditionGaps(entry: LogEntry): boolean {
     const { match, except } = this.#limit;
@@ -98,8 +113,10 @@ export class LimitGaps {
       const missing = missingFor(source, entry, this.#isHostKnown);
       if (missing !== undefined) {
         this.#missing.add(missing);
+        this.#unknownSources.add(source);
         isUnknown = true;
       } else if (hasValue(source, request)) {
+        this.#foundSources.add(source);
         return { isPresent: true, isUnknown };
       }
     }

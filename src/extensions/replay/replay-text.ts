@@ -2,13 +2,14 @@
  * Formats the report of `sluice replay` for a terminal. A replay runs an access log through a
  * configuration, to show which requests its limits would have throttled.
  *
- * The report has a paragraph for the logs, for the configuration, for a second configuration
- * (`against`) and their difference, for several instances that do not share counters (`fleet`), and
- * for notes. Each `…Lines` function returns the lines of one part.
+ * The report has a paragraph for warnings, for the logs, for the configuration, for a second
+ * configuration (`against`) and their difference, for several instances that do not share counters
+ * (`fleet`), and for notes. Each `…Lines` function returns the lines of one part.
  */
 import type { DelayReport } from './delays.ts';
 import type { DifferenceReport, SideReport } from './difference.ts';
 import type { GapReport } from './limit-gaps.ts';
+import { nameOf } from './logs/log-files.ts';
 import { showPart, showSeconds, showWhole } from './numbers.ts';
 import type { ConfigResult, ReplayResult } from './replay.ts';
 import type { TimelineReport } from './tally.ts';
@@ -21,11 +22,18 @@ const MAX_NAME = 60;
 /** The greatest width of a timeline, in characters. */
 const COLUMNS = 60;
 const BARS = '▁▂▃▄▅▆▇█';
+/** If a larger share of the requests is misplaced in the log, the result is unreliable. */
+const MAX_MISPLACED_SHARE = 0.01;
+
+/** What to do about a log that lacks the key of a limit. */
+export const SHADOW_MODE_HINT =
+  'try the limit in shadow mode instead: see docs/guides/roll-out-a-limit.md';
 
 /** Formats the result of a replay. The text ends with a line feed. */
 export function replayText(result: ReplayResult): string {
   const { difference, against, fleet } = result;
   const parts = [
+    warningLines(result),
     logLines(result),
     configLines(result.result, true),
     against && configLines(against, false),
@@ -37,12 +45,38 @@ export function replayText(result: ReplayResult): string {
   return `${texts.join('\n\n')}\n`;
 }
 
+/** Lists the reasons why the numbers of a replay would mislead. */
+export function warningLines(result: ReplayResult): string[] {
+  const results = result.against === undefined ? [result.result] : [result.result, result.against];
+  const missingKeys = results
+    .flatMap(({ limits }) => limits)
+    .filter(({ missingKey }) => missingKey.length > 0)
+    .map(
+      ({ limit, missingKey }) =>
+        `the log lacks the key of limit ${shortName(limit)} (${missingKey.join(', ')}), ` +
+        `so this report does not show whom the limit would throttle (${SHADOW_MODE_HINT})`,
+    );
+  const warnings = withoutFalse([...new Set(missingKeys), misplacedText(result) ?? false]);
+  return warnings.map((warning) => `warning: ${warning}`);
+}
+
+/** Says that too many requests are out of order, or returns undefined if that is not the case. */
+export function misplacedText({ order, lines }: ReplayResult): string | undefined {
+  const share = order.misplaced / lines.requests;
+  if (share <= MAX_MISPLACED_SHARE) return undefined;
+  return (
+    `${showWhole(order.misplaced)} of ${counted(lines.requests, 'request')} (${showPart(share)}) ` +
+    'are too late in the log to be sorted, so they look like bursts ' +
+    '(pass one file per server or pod, and do not concatenate the files)'
+  );
+}
+
 /** Describes the logs: the time that they cover, and the lines that could not be used. */
 export function logLines(result: ReplayResult): string[] {
   const { logs, lines, fromMs, untilMs, order, wholeSeconds, loggedDenials } = result;
   const period = `from ${secondText(fromMs)} to ${secondText(untilMs)} UTC`;
   const span = (untilMs - fromMs) / 1_000;
-  const names = logs.map((file) => (file === '-' ? 'standard input' : file)).join(', ');
+  const names = logs.length > MAX_SHOWN ? counted(logs.length, 'log') : logs.map(nameOf).join(', ');
   return withoutFalse([
     `${names}: ${showWhole(lines.requests)} requests ${period} (${spanText(span)})`,
     lines.other > 0 && `  ${counted(lines.other, 'line')} ignored: not a request`,

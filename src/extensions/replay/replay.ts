@@ -31,7 +31,7 @@ export interface ReplayOptions {
   readonly against?: NamedConfig | undefined;
   /** Is called once for each request, and returns true if `against` must not receive it. */
   readonly hideFromAgainst?: (entry: LogEntry) => boolean;
-  /** Files, oldest first; `-` is standard input. */
+  /** Files in any order; `-` is standard input. */
   readonly logs: readonly string[];
   /** A regular expression with named groups, for logs in an unknown format. */
   readonly pattern?: string | undefined;
@@ -124,6 +124,7 @@ class ConfigReplay {
         ...each,
         delays: this.instance.delaysOf(each.limit),
         bans: this.instance.bansOf(each.limit),
+        missingKey: this.instance.missingKeyOf(each.limit),
       })),
       gaps,
       /** What entries of `block` and `exempt` depend on, but the log does not contain. */
