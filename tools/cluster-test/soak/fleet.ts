@@ -47,7 +47,7 @@ const RAISED: Counts = {
 const CUSTOMERS = 50_000;
 const REGISTER_CUSTOMERS = readFileSync(join(import.meta.dirname, 'register-customers.ts'), 'utf8');
 /** The sorted set that has one member for each customer, with the key prefix of the example. */
-const CUSTOMERS_KEY = redisKeys('shop').recordIds;
+const CUSTOMERS_KEY = redisKeys('shop').records;
 
 /** What the analysis must know about a period. */
 export type Rules = Omit<Period, 'name' | 'startedAt'>;
