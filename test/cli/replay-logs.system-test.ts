@@ -153,6 +153,19 @@ describe('a limit per API key', () => {
     });
   }
 
+  it('gets no warning if the log lacks only an alternative after the key', async () => {
+    const limits = { tenants: { key: 'header:x-tenant|header:x-team', rate: '100/1m' } };
+    const routes = [{ respond: {}, limits: ['tenants'] }];
+    const file = save('alternatives.yaml', [JSON.stringify({ routes, limits })]);
+    const request = { remote_addr: '192.0.2.1', request: 'GET / HTTP/1.1', status: 200 };
+    const lines = ['acme', ''].map((tenant, i) =>
+      JSON.stringify({ ...request, msec: 1_800_000_000 + i, http_x_tenant: tenant }),
+    );
+
+    const { stdout } = await runSluice(['replay', '--config', file, save('tenants.log', lines)]);
+    assert.match(stdout, /^\S+: 2 requests from/);
+  });
+
   const logsWithoutKey = {
     'is from Sluice': () => ({ outcome: 'allowed', durationMs: 1, clientKey: 'sha256=abc' }),
     'hides the key': (i: number) => ({ headers: i % 2 === 0 ? { 'X-Api-Key': 'REDACTED' } : {} }),

@@ -80,12 +80,15 @@ export class LimitGaps {
 
   /**
    * Names the sources of the key that the log lacks altogether. One request with a value is enough
-   * to rule that out, because some servers leave out the field for anonymous requests.
+   * to rule that out, because some servers leave out the field for anonymous requests. That also
+   * applies to the alternatives after that source, which only anonymous requests reach.
    */
   missingKey(): string[] {
-    return [...this.#unknownSources]
-      .filter((source) => !this.#foundSources.has(source))
-      .map(formatSource);
+    return this.#limit.key.flatMap((alternatives) => {
+      const firstFound = alternatives.findIndex((source) => this.#foundSources.has(source));
+      const beforeFound = firstFound < 0 ? alternatives : alternatives.slice(0, firstFound);
+      return beforeFound.filter((source) => this.#unknownSources.has(source)).map(formatSource);
+    });
   }
 
   /** Records what `match` and `except` read but the log lacks. Returns true if there is any. */

@@ -147,12 +147,14 @@ export class LogReader {
   /** Returns the request in the first reading of a line that has one, or else why there is none. */
   #parseReadings(readings: readonly string[]): ParsedLine {
     let failure: ParsedLine | undefined;
-    // A pattern may describe the prefixes, too. A known format could take a prefix for a host.
+    // A pattern gets the whole line first, because it may describe the prefixes, too. Known formats
+    // get the bare line first, because they could mistake a prefix for a virtual host.
     for (const text of this.#hasPattern ? readings : readings.toReversed()) {
       if (text.length > MAX_LINE) return { error: `longer than ${MAX_LINE / 1024} KiB` };
 
       const parsed = this.#parseLine(text);
       if (parsed !== 'other' && 'entry' in parsed) return parsed;
+      // A line that any reading recognizes as no request, such as a comment, is not invalid.
       if (failure === undefined || parsed === 'other') failure = parsed;
     }
     return failure ?? 'other';

@@ -55,6 +55,7 @@ export async function* mergeLogs(logs: readonly UnreadLog[]): AsyncGenerator<Log
       } else {
         cursor.atMs = cursor.request.entry.atMs;
         cursor.sequence = sequence++;
+        // This moves the cursor to its new place in the heap.
         cursors.put(cursor);
       }
     }
