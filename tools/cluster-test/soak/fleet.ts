@@ -46,7 +46,7 @@ const RAISED: Counts = {
 
 const CUSTOMERS = 50_000;
 const REGISTER_CUSTOMERS = readFileSync(join(import.meta.dirname, 'register-customers.ts'), 'utf8');
-/** The sorted set that has one member for each customer, with the key prefix of the example. */
+/** This sorted set has exactly one member for each customer. `shop` is the example's key prefix. */
 const CUSTOMERS_KEY = redisKeys('shop').records;
 
 /** What the analysis must know about a period. */
@@ -247,7 +247,7 @@ export class Fleet {
       kubectl exec $pod -- redis-cli config set cluster-replica-no-failover "$1"
     done`;
     const readRunId = async () => /run_id:\w+/.exec(await redisCli('info', 'server'))?.[0];
-    const oldRunId = await readRunId();
+    const oldRunId = (await readRunId()) ?? assert.fail(`${pod} does not respond`);
 
     await sandbox.run(forbidFailover, ['yes']);
     await sandbox.run(`kubectl exec ${pod} -- rm -rf /data/appendonlydir /data/dump.rdb`);
