@@ -24,13 +24,16 @@ import { startEtcd } from '../../../support/servers/etcd.ts';
 import type { Redis } from '../../../support/servers/redis.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
-import { PATIENCE_MS } from '../../../support/time/patience.ts';
+import { PATIENCE, PATIENCE_MS } from '../../../support/time/patience.ts';
 
 const STRATEGIES = ['redis', 'mesh', 'gossip', 'leader', 'random-leaders'] as const;
 type StrategyName = (typeof STRATEGIES)[number];
 
 /** The status warns of failed calls to Redis for this long. */
 const LAST_MINUTE_MS = 60_000;
+
+/** These warnings are true on a busy machine, whatever the test does. */
+const OF_BUSY_MACHINE = /^This instance is overloaded$|^Redis is slow$/;
 
 /** How the instances of a strategy report a failure. */
 interface Report {
@@ -106,7 +109,11 @@ const FAILURES: readonly Failure[] = [
 /** Returns settings with which the fleets together use each store, transport and registry. */
 function settingsOf(strategy: StrategyName): Pick<PeerFleetOptions, 'sharing' | 'peers' | 'more'> {
   const inRedis = {
-    redis: { url: `redis://${network.gatewayIp}:${redis.port}`, keyPrefix: strategy },
+    redis: {
+      url: `redis://${network.gatewayIp}:${redis.port}`,
+      keyPrefix: strategy,
+      timeout: PATIENCE,
+    },
   };
   const inEtcd = { etcd: { endpoints: [etcd.endpoint], keyPrefix: strategy } };
   switch (strategy) {
@@ -133,7 +140,8 @@ async function verdictOf(instance: PeerInstance): Promise<Verdict> {
 async function untilHealthy(strategy: StrategyName): Promise<void> {
   for (const instance of fleetOf(strategy).instances) {
     const hasNoProblems = async () => {
-      const { problems } = await verdictOf(instance);
+      const verdict = await verdictOf(instance);
+      const problems = verdict.problems.filter(({ title }) => !OF_BUSY_MACHINE.test(title));
       assert.equal(problems.length, 0, JSON.stringify(problems));
       return true;
     };
@@ -175,6 +183,8 @@ describe('the status of each strategy', { skip: noNetwork }, () => {
     for (const strategy of STRATEGIES) {
       const fleet = await startPeerFleet({
         ...settingsOf(strategy),
+        // A pause of a busy machine must not cause fallbacks, which the status would rightly show.
+        peersOf: () => ({ timeout: PATIENCE }),
         limit: { rate: '100000/1m', sharing: strategy, onFailure: 'deny' },
         upstream: 'http://127.0.0.1:1',
         moreOf: () => ({
