@@ -110,7 +110,7 @@ describe('the table of instances', () => {
     await page.waitForSelector('#peers table');
     assert.match(
       await textOf(page, '#status'),
-      /2 of 7 instances are unreachable Each limit applies its onFailure setting/,
+      /2 of 7 instances are unreachable 10.1.3.2:7946, 10.1.3.6:7946 Limits may/,
     );
     assert.equal(await page.locator('#peers tbody tr').count(), 8);
     assert.equal(await page.locator('#peers b').count(), 0);
