@@ -143,9 +143,13 @@ describe('sentinels that disagree', { concurrency: 2 }, () => {
     const [right, stale] = await Promise.all([startMajority(t), startMajority(t)]);
     const [ours = assert.fail()] = right.sentinels;
     const [returning = assert.fail()] = stale.sentinels;
-    await using gateway = await gatewayWith(ours, returning);
+    // If the first sentinel replies late, a new instance rightly believes the second one.
+    await using relay = await startRelay(returning.port);
+    relay.cut();
+    await using gateway = await gatewayWith(ours, relay);
     await untilCountsOn(right.server, gateway);
 
+    relay.restore();
     await interrupt(returning);
     await assertUnused(stale.server);
   });
