@@ -7,7 +7,7 @@
 
 import { isUtf8 } from 'node:buffer';
 import { nameAt, valueAt } from '../base/network/flat-fields.ts';
-import { decodedIfValid } from '../base/text/percent-decoding.ts';
+import { withMultibyteDecoded } from '../base/text/percent-decoding.ts';
 import type { CredentialNames } from '../http/credential-names.ts';
 import { isReadAs } from '../http/http-syntax.ts';
 import { rememberedLast } from './remembered.ts';
@@ -147,21 +147,15 @@ function isInvisible(code: number): boolean {
 }
 
 /**
- * Decodes percent-encoding, byte by byte if the result is not UTF-8, and `%u0061` (ASP.NET). Keeps
- * invalid escapes.
+ * Decodes percent-encoding, and `%u0061` (ASP.NET). A byte that is not a part of a UTF-8 character
+ * is read as Latin-1, so an invalid byte does not change how its neighbors are read. Keeps invalid
+ * escapes.
  */
 function percentDecoded(encoded: string): string {
   if (!encoded.includes('%')) return encoded;
-  // `unescape` decodes byte by byte, and is much faster than a callback for each escape.
-  if (!/%u/i.test(encoded)) return decodedIfValid(encoded) ?? unescape(encoded);
 
-  const text = encoded.replace(/%u([0-9a-f]{4})/gi, characterOf);
-  // `unescape` also knows `%u`, and must not decode it a second time.
-  return decodedIfValid(text) ?? unescape(text.replaceAll('%u', '%25u'));
-}
-
-function characterOf(_escape: string, hex: string): string {
-  return String.fromCharCode(Number.parseInt(hex, 16));
+  // `unescape` is much faster than a callback for each escape, but knows `%u` only in lower case.
+  return unescape(withMultibyteDecoded(encoded).replace(/%U(?=[\da-fA-F]{4})/g, '%u'));
 }
 
 /**

@@ -113,6 +113,7 @@ test('the spellings of credentials are read quickly, for any input', () => {
     '\x85a',
     '"a=',
     '%u0061',
+    '%C2%A0%A0',
   ];
   const cpuMs = leastCpuMs(() => {
     for (const piece of pieces) {

@@ -14,7 +14,9 @@ test('only the bytes outside ASCII are escaped in a query', () => {
   assert.equal(parseTarget('GET', '/?a=%\x80中\xff')?.query, '?a=%%80中%FF');
 });
 
-test('a parameter with invalid UTF-8 is decoded byte by byte, and %u only once', () => {
+test('an escape that is not a part of a UTF-8 character is Latin-1, and %u is decoded once', () => {
+  assert.equal(parameterText('%C3%A9%A0%e2%82%ac%E2%82'), 'é\xa0€\xe2\x82');
+  assert.equal(parameterText('%u002541%25C3%A9'), '%41%C3\xa9');
   assert.equal(parameterText('%FF%41%4'), '\xffA%4');
   assert.equal(parameterText('%FF%U0041'), '\xffA');
   assert.equal(parameterText('%FF%u0025u0041'), '\xff%u0041');

@@ -22,15 +22,14 @@ export const MULTIBYTE_CHARACTER = [
   `%(?:e0%[ab][0-9a-f]|ed%[89][0-9a-f]|e[1-9abcef]${TAIL})${TAIL}`,
   `%(?:f0%[9ab][0-9a-f]|f4%8[0-9a-f]|f[1-3]${TAIL})${TAIL}${TAIL}`,
 ].join('|');
-/** Matches the escapes of any valid character. */
-const ESCAPED_CHARACTER = new RegExp(`%[0-7][0-9a-f]|${MULTIBYTE_CHARACTER}`, 'gi');
+const MULTIBYTE_CHARACTERS = new RegExp(`(?:${MULTIBYTE_CHARACTER})+`, 'gi');
 
-/** Like `decodeURIComponent`, but returns `undefined` where that function throws. */
-export function decodedIfValid(text: string): string | undefined {
-  if (!text.includes('%')) return text;
-  // For a short string, this is several times as fast as `isUtf8`, which needs a buffer.
-  const isValid = !text.replace(ESCAPED_CHARACTER, '').includes('%');
-  return isValid ? decodeURIComponent(text) : undefined;
+/**
+ * Decodes the escapes of valid UTF-8 characters above U+007F, and keeps all other escapes. No
+ * decoded character can become a part of another escape.
+ */
+export function withMultibyteDecoded(text: string): string {
+  return text.replace(MULTIBYTE_CHARACTERS, decodeURIComponent);
 }
 
 /** Decodes any text. Bytes that are not UTF-8 become U+FFFD, and a `%` without digits stays. */

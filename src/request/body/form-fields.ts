@@ -4,9 +4,9 @@
 import { Buffer } from 'node:buffer';
 import type { Steps } from '../../base/steps.ts';
 import { findByte, STEP_BYTES } from '../../base/steps.ts';
-import { parameterText } from '../credential-spellings.ts';
 import { remembered } from '../remembered.ts';
 import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
+import { namesOf, urlEncodedText } from './form-text.ts';
 import type { JsonField } from './json-fields.ts';
 import { foldedName, MAX_NAMES, MAX_TEXT } from './json-fields.ts';
 
@@ -158,14 +158,15 @@ export function* readUrlEncoded(content: Buffer, fields: FormFields): Steps<bool
     const nameBytes = equals === -1 ? parameter.length : equals;
     if (nameBytes >= MAX_ENCODED_BYTES) return false;
 
-    const name = parameterText(parameter.toString('utf8', 0, nameBytes));
-    if (name.length > MAX_TEXT) return false;
+    const names = namesOf(parameter.subarray(0, nameBytes), urlEncodedText);
+    if (names.some((name) => name.length > MAX_TEXT)) return false;
 
     // Some servers separate parameters at `;`, and others read it as a part of the value.
     const hasClearBounds = content[start - 1] !== SEMICOLON && content[end] !== SEMICOLON;
     const value = parameter.subarray(nameBytes + 1);
     const isReadable = hasClearBounds && value.length <= MAX_CONDITION_TEXT;
-    fields.add(name, () => (isReadable ? parameterText(value.toString()) : undefined));
+    const decode = () => (isReadable ? urlEncodedText(value) : undefined);
+    for (const name of names) fields.add(name, decode);
 
     if (end === content.length) return true;
     start = end + 1;
@@ -198,7 +199,7 @@ export function* findValuesAsForm(content: Buffer, path: string): Steps<string[]
     const text = content.toString('latin1', at, at + windowBytes);
     for (const [, found = ''] of text.matchAll(parameterPattern(path))) {
       if (found.length === MAX_TEXT || values.length === MAX_NAMES) return undefined;
-      values.push(parameterText(Buffer.from(found, 'latin1').toString()));
+      values.push(urlEncodedText(Buffer.from(found, 'latin1')));
       yield;
     }
     yield;

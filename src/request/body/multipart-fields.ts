@@ -6,6 +6,7 @@ import { parameterText } from '../credential-spellings.ts';
 import { MAX_CONDITION_TEXT } from './field-values.ts';
 import type { FormFields } from './form-fields.ts';
 import { MAX_ENCODED_BYTES } from './form-fields.ts';
+import { multipartText, namesOf } from './form-text.ts';
 import { MAX_NAMES, MAX_TEXT } from './json-fields.ts';
 
 const CRLF = '\r\n';
@@ -100,12 +101,16 @@ function readPart(part: Buffer, fields: FormFields): boolean {
 
   const value = part.subarray(valueStart, valueEnd);
   const [afterBoundary, ...lines] = part.toString('latin1', 0, headerEnd).split(CRLF);
-  const name = afterBoundary === '' ? nameOf(lines, value.length) : undefined;
-  // Some servers decode `=?utf-8?b?…?=` (RFC 2047).
-  if (name === undefined || name.length > MAX_TEXT || name.includes('=?')) return false;
+  const nameBytes = afterBoundary === '' ? nameOf(lines, value.length) : undefined;
+  if (nameBytes === undefined) return false;
 
-  // Only some servers decode percent-encoding in names.
-  fields.add(name, () => textOf(value, lines), parameterText(name));
+  for (const name of namesOf(nameBytes, multipartText)) {
+    // Some servers decode `=?utf-8?b?…?=` (RFC 2047).
+    if (name.length > MAX_TEXT || name.includes('=?')) return false;
+
+    // Only some servers decode percent-encoding in names.
+    fields.add(name, () => textOf(value, lines), parameterText(name));
+  }
   return true;
 }
 
@@ -113,18 +118,18 @@ function readPart(part: Buffer, fields: FormFields): boolean {
 function textOf(value: Buffer, lines: readonly string[]): string | undefined {
   if (value.length > MAX_CONDITION_TEXT) return undefined;
   const isUtf8 = !lines.some((line) => ASCII_TYPE.test(line));
-  return isUtf8 || isAscii(value) ? value.toString() : undefined;
+  return isUtf8 || isAscii(value) ? multipartText(value) : undefined;
 }
 
 /** Returns the name in the header of a part, or undefined if the header is invalid or ambiguous. */
-function nameOf(lines: readonly string[], valueBytes: number): string | undefined {
+function nameOf(lines: readonly string[], valueBytes: number): Buffer | undefined {
   const [disposition = '', ...unknown] = lines.filter((line) => !isHarmless(line, valueBytes));
   const match = DISPOSITION.exec(disposition);
   if (match === null || unknown.length > 0) return undefined;
 
   const [, quoted, unquoted = '', file = ''] = match;
   if (SECOND_NAME.test(file)) return undefined;
-  return Buffer.from(quoted ?? unquoted, 'latin1').toString();
+  return Buffer.from(quoted ?? unquoted, 'latin1');
 }
 
 function isHarmless(line: string, valueBytes: number): boolean {

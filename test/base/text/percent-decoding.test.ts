@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { unescape as lenientlyDecoded } from 'node:querystring';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { decodedIfValid, percentDecoded } from '../../../src/base/text/percent-decoding.ts';
+import { percentDecoded, withMultibyteDecoded } from '../../../src/base/text/percent-decoding.ts';
 import '../../support/inputs/random-runs.ts';
 
 const VALID = ['a', '4', '+', '%25', '%2f', '%00', '%C3%A9', '%EF%BB%BF', '%F0%9F%98%80'];
@@ -14,24 +14,23 @@ function textsOf(...pieces: readonly string[]): fc.Arbitrary<string> {
   return fc.string({ unit: fc.constantFrom(...pieces), maxLength: 5 });
 }
 
-test('decodedIfValid returns undefined exactly where decodeURIComponent throws', () => {
+test('withMultibyteDecoded never throws, and keeps the meaning of valid escapes', () => {
   fc.assert(
-    fc.property(textsOf(...VALID, ...INVALID, 'é', '\ud800'), (text) => {
-      const decoded = decodedIfValid(text);
-      if (decoded === undefined) assert.throws(() => decodeURIComponent(text), URIError);
-      else assert.equal(decoded, decodeURIComponent(text));
+    fc.property(textsOf(...VALID, ...INVALID, 'é'), (text) => {
+      assert.equal(percentDecoded(withMultibyteDecoded(text)), percentDecoded(text));
     }),
   );
 });
 
-test('decodedIfValid accepts exactly the byte sequences of UTF-8', () => {
+test('withMultibyteDecoded decodes exactly the byte sequences of UTF-8', () => {
   const bounds = [0x7f, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbf, 0xc0];
   const rests = bounds.flatMap((second) => [[second], [second, 0x80], [second, 0xbf, 0x80]]);
   for (let first = 0; first < 256; first++) {
     for (const rest of rests) {
       const bytes = Buffer.from([first, ...rest]);
       const text = bytes.toString('hex').replace(/../g, '%$&');
-      assert.equal(decodedIfValid(text), isUtf8(bytes) ? bytes.toString() : undefined, text);
+      const hasInvalidByte = /%[89a-f]/.test(withMultibyteDecoded(text));
+      assert.equal(hasInvalidByte, !isUtf8(bytes), text);
     }
   }
 });

@@ -1,9 +1,11 @@
 /** Tests that a field of a body has one reading, and that ambiguous bodies are rejected. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import fc from 'fast-check';
 import { runAtOnce, STEP_BYTES } from '../../../src/base/steps.ts';
 import { formatOf, readFields } from '../../../src/request/body/request-fields.ts';
 import { AmbiguousField } from '../../../src/request/limited-request.ts';
+import '../../support/inputs/random-runs.ts';
 
 const TWO_CHARSETS = '\r\nContent-Type: text/plain; charset=utf-16; charset=utf-8';
 
@@ -47,6 +49,52 @@ test('reads fields of JSON, URL-encoded and multipart bodies', () => {
   assert.equal(read(MULTIPART, `${withFile}${part('username', 'ann')}--XX--`), 'ann');
   assert.equal(read(FORM, 'a=1'), undefined);
   assert.equal(read('application/json', '{"username":null}'), undefined);
+});
+
+/** Converts a string with one character for each byte. */
+function bytes(latin1: string): Buffer {
+  return Buffer.from(latin1, 'latin1');
+}
+
+test('a byte that is not a part of a UTF-8 character counts as Latin-1', () => {
+  for (const [sent, text] of [
+    ['ada\xa0\x85\xa0', 'ada\xa0\x85\xa0'],
+    ['jos\xe9', 'josé'],
+    ['jos\xc3\xa9\xa0', 'josé\xa0'],
+    ['\xed\xa0\x80\xf0\x9f\x98\x80\xf0\x9f', '\xed\xa0\x80😀\xf0\x9f'],
+  ] as const) {
+    assert.equal(read(FORM, bytes(`username=${sent}`)), text);
+    assert.equal(read(MULTIPART, bytes(`${part('username', sent)}--XX--`)), text);
+  }
+  assert.equal(read(FORM, bytes('pr\xe9nom=ada'), 'prénom'), 'ada');
+  assert.equal(read(MULTIPART, bytes(`${part('pr\xe9nom', 'ada')}--XX--`), 'prénom'), 'ada');
+});
+
+test('a name that is not UTF-8 also counts without its invalid bytes', () => {
+  for (const name of ['username\xff', 'username\xa0']) {
+    assert.equal(read(FORM, bytes(`${name}=ada`)), 'ada');
+    assert.equal(read(FORM, bytes(`username=decoy&${name}=ada`)), 'ambiguous');
+    const parts = `${part('username', 'decoy')}${part(name, 'ada')}--XX--`;
+    assert.equal(read(MULTIPART, bytes(parts)), 'ambiguous');
+  }
+});
+
+test('in a URL-encoded form, any byte above 0x7F counts like its escape', () => {
+  const byte = fc.constantFrom(0x85, 0x9f, 0xa0, 0xa9, 0xc2, 0xc3, 0xe2, 0xed, 0xf0, 0xff);
+  const escaped = (code: number): string => `%${code.toString(16)}`;
+  const readBack = (pieces: string[]) => read(FORM, bytes(`username=a${pieces.join('')}`));
+
+  fc.assert(
+    fc.property(fc.array(fc.record({ code: byte, isRaw: fc.boolean() })), (sent) => {
+      const mixed = sent.map(({ code, isRaw }) => (isRaw ? String.fromCharCode : escaped)(code));
+      assert.equal(readBack(mixed), readBack(sent.map(({ code }) => escaped(code))));
+    }),
+  );
+});
+
+test('a value of a multipart form is not percent-decoded, even if it is not UTF-8', () => {
+  const body = bytes(`${part('username', 'a+%41%u0041%C3\xa9')}--XX--`);
+  assert.equal(read(MULTIPART, body), 'a+%41%u0041%C3\xa9');
 });
 
 test('rejects fields that servers could read differently', () => {
