@@ -9,8 +9,8 @@ import type { GeoIp } from '../base/network/geoip.ts';
 import type { KeySource } from '../config/config.ts';
 import { countsMoney, hasTrustedProxies } from '../config/config.ts';
 import { KEY_SOURCES } from '../config/key-sources.ts';
-import { HTTP_ERRORS, ownResponse } from '../http/problems/http-errors.ts';
-import { needsResponse } from '../limiter/deciding/needs-response.ts';
+import { HTTP_ERRORS, noStoreFields, ownResponse } from '../http/problems/http-errors.ts';
+import { needsResponse, outlivesClient } from '../limiter/deciding/needs-response.ts';
 import type {
   Charges,
   GivenSender,
@@ -197,6 +197,7 @@ export class RequestLimiter<R extends object> {
 
     const { status, contentType, body, fields } = ownResponse(response, headers, exchange.fields);
     setHeaders(exchange, fields);
+    setHeaders(exchange, noStoreFields(headers));
     const retryAfterMs = retryTimeIn(headers);
     return { status, denied, retryAfterMs, headers: { 'Content-Type': contentType }, body };
   }

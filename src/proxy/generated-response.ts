@@ -3,10 +3,12 @@
  * and the fixed responses of routes. The `Exchange` chooses a response, and sends it.
  */
 import { Buffer } from 'node:buffer';
+import { without } from '../base/network/flat-fields.ts';
 import { STATUS_CODES } from '../base/network/http.ts';
 import { NO_CONTENT, NOT_MODIFIED, PERMANENT_REDIRECT } from '../base/network/statuses.ts';
+import type { HeaderChanges } from '../config/config.ts';
 import { grpcResponse } from '../http/grpc.ts';
-import { ownResponse } from '../http/problems/http-errors.ts';
+import { noStoreFields, ownResponse } from '../http/problems/http-errors.ts';
 import type { ProblemResponse } from '../http/problems/problem-response.ts';
 import { isPreflight } from '../limiter/demands/preflight.ts';
 import { withCharset } from '../limiter/responses/problem.ts';
@@ -19,10 +21,25 @@ import { redirectLocation } from './target-path.ts';
 
 const NO_FIELDS: readonly string[] = [];
 
+/** The fields with which a route allows browsers, CDNs and nginx to cache its responses. */
+const CACHING_FIELDS: ReadonlySet<string> = new Set([
+  'cache-control',
+  'expires',
+  'cdn-cache-control',
+  'surrogate-control',
+  'x-accel-expires',
+]);
+
 /** What Sluice responds, whatever the protocol of the client is. */
 export type GeneratedResponse = (ProblemResponse | WithoutBody) & {
   /** Further header fields, as alternating names and values. */
   readonly fields?: readonly string[];
+  /**
+   * Whether the route decides if caches may keep the response. Otherwise, it is meant for one
+   * client at one moment, as errors and quotas are. The status cannot tell, because a route may
+   * respond with a 429, and gRPC reports errors with a 200.
+   */
+  readonly mayBeCached?: true;
 };
 
 interface WithoutBody {
@@ -38,7 +55,7 @@ interface EncodedResponse {
 }
 
 /** The response to an OPTIONS request that must not be forwarded. */
-export const OPTIONS_RESPONSE: GeneratedResponse = { status: NO_CONTENT };
+export const OPTIONS_RESPONSE: GeneratedResponse = { status: NO_CONTENT, mayBeCached: true };
 
 /** Returns the response of a route with `redirect` or `respond`, and undefined for other routes. */
 export function routeResponse(
@@ -50,18 +67,14 @@ export function routeResponse(
   if (respond === undefined) return undefined;
 
   const { status } = respond;
-  if (status === NO_CONTENT || status === NOT_MODIFIED) return { status };
+  if (status === NO_CONTENT || status === NOT_MODIFIED) return { status, mayBeCached: true };
   return {
     status,
     detail: STATUS_CODES[status] ?? '',
     body: isPreflight(request) ? '' : (respond.body ?? ''),
     contentType: withCharset(respond.contentType),
+    mayBeCached: true,
   };
-}
-
-/** Returns the response of a route with `usage`. Caches must not store a caller's quota. */
-export function usageResponse(quota: ProblemResponse): GeneratedResponse {
-  return { ...quota, fields: ['Cache-Control', 'no-store'] };
 }
 
 /** Returns a redirect to the same URL with HTTPS. Its status keeps the method and the body. */
@@ -73,7 +86,7 @@ export function httpsRedirect(request: NormalizedRequest, publicPort: number): G
 }
 
 function redirectTo(location: string, status: number): GeneratedResponse {
-  return { status, fields: ['Location', location, 'Content-Length', '0'] };
+  return { status, fields: ['Location', location, 'Content-Length', '0'], mayBeCached: true };
 }
 
 /**
@@ -101,7 +114,21 @@ export function encodeResponse(
   for (const text of limitFields) fields.push(text);
   if (requestId !== undefined) fields.push(requestId.header, requestId.value);
 
-  return { status: formatted.status, fields: changedFields(fields, route?.responseHeaders), body };
+  let changes = route?.responseHeaders;
+  if (!generated.mayBeCached) {
+    for (const text of noStoreFields(limitFields)) fields.push(text);
+    changes &&= withoutCaching(changes);
+  }
+  return { status: formatted.status, fields: changedFields(fields, changes), body };
+}
+
+/** Returns the changes of a route that neither set nor remove a field about caching. */
+function withoutCaching(changes: HeaderChanges): HeaderChanges {
+  return {
+    ...changes,
+    set: without(changes.set, CACHING_FIELDS),
+    names: changes.names.filter((name) => !CACHING_FIELDS.has(name.toLowerCase())),
+  };
 }
 
 /** Returns one character for each UTF-8 byte of a text, because responses are sent as Latin-1. */

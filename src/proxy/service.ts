@@ -11,7 +11,7 @@ import type {
 } from '../http/connections/client-connection.ts';
 import type { ClientRequest } from '../http/http-message.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
-import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
+import { HTTP_ERRORS, NO_STORE } from '../http/problems/http-errors.ts';
 
 /**
  * Answers the requests to an address of its own, instead of the proxy. Only its first call of
@@ -58,10 +58,12 @@ export interface ServiceOptions {
   readonly shedsLoad?: boolean;
 }
 
+const PROBLEM_FIELDS = ['Content-Type', 'application/problem+json', ...NO_STORE];
+
 /** Answers a request that is refused because memory is nearly full. */
 export const refuseForMemory: Service = (_request, _client, respond) => {
   const { status, body } = HTTP_ERRORS.memory;
-  respond(status, ['Content-Type', 'application/problem+json', 'Retry-After', '1'], body);
+  respond(status, [...PROBLEM_FIELDS, 'Retry-After', '1'], body);
 };
 
 /** Returns the function with which the connections of a listener pass requests to `service`. */
@@ -85,7 +87,7 @@ export function serveWith(
 
     const { refusal } = carrier.client;
     if (refusal !== undefined) {
-      respond(refusal.status, ['Content-Type', 'application/problem+json'], refusal.body);
+      respond(refusal.status, PROBLEM_FIELDS, refusal.body);
       return;
     }
     user.pending = service(request, carrier.client, respond) ?? undefined;
@@ -122,7 +124,7 @@ class ServedRequest implements CarrierUser {
   }
 
   requestFailed(error: HttpError): void {
-    if (this.pending === undefined) this.#respond(error.status, [], '');
+    if (this.pending === undefined) this.#respond(error.status, NO_STORE, '');
     else this.pending.requestFailed(error);
   }
 }

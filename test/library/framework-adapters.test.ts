@@ -119,6 +119,17 @@ for (const [name, start] of Object.entries(FRAMEWORKS)) {
       assert.deepEqual((denied.json() as Record<string, unknown>)['violated-policies'], ['api']);
     });
 
+    it('lets no cache keep a denial, unless the limit says otherwise', async () => {
+      await using app = await start({ rate: '1/1m' });
+      assert.equal((await app.get()).header('Cache-Control'), undefined);
+      assert.equal((await app.get()).header('Cache-Control'), 'no-store');
+
+      const response = { headers: { 'cache-control': 'private' } };
+      await using configured = await start({ rate: '1/1m', response });
+      await configured.get();
+      assert.equal((await configured.get()).header('Cache-Control'), 'private');
+    });
+
     it('applies match and except', async () => {
       const match = { 'header:user-agent': '*bot*' };
       await using app = await start({ rate: '1/1m', match, except: { 'header:x-pass': ['a'] } });
@@ -490,6 +501,18 @@ describe('middleware with a limit in shadow mode', () => {
 });
 
 describe('a denied request in Fastify', () => {
+  it('loses the Cache-Control of an earlier hook', async () => {
+    const site = fastify()
+      .addHook('onRequest', async (_request, reply) => void reply.header('Cache-Control', 'public'))
+      .addHook('onRequest', createLimiter({ rate: '1/1m' }).fastify())
+      .get('/', async () => 'hello');
+    await site.ready();
+    await using app = await App.start(site.routing);
+
+    assert.equal((await app.get()).header('Cache-Control'), 'public');
+    assert.equal((await app.get()).header('Cache-Control'), 'no-store');
+  });
+
   it('does not run its handler if the client leaves while an onSend hook waits', async () => {
     let handled = 0;
     const isWaiting = Promise.withResolvers<void>();

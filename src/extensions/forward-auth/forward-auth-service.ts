@@ -9,6 +9,7 @@ import { OutageLog } from '../../base/logger.ts';
 import { fieldValue } from '../../base/network/flat-fields.ts';
 import type { AccessRules } from '../../http/access-rules.ts';
 import { checkAccess, TOKEN_HEADER } from '../../http/access-rules.ts';
+import { NO_STORE } from '../../http/problems/http-errors.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../../http/problems/problem-error.ts';
 import type { RequestDecision } from '../../limiter/deciding/request-decision.ts';
 import { INTERNAL_ERROR } from '../../limiter/responses/problem.ts';
@@ -62,7 +63,7 @@ export function forwardAuthService(
     const onBug = (error: unknown): void => {
       errors.report('forward auth', error);
       try {
-        decided(INTERNAL_ERROR);
+        decided({ ...INTERNAL_ERROR, headers: NO_STORE });
       } catch (nextError) {
         client.onBug(nextError);
       }
@@ -95,7 +96,7 @@ export function forwardAuthService(
 
       const { detail, hint } = error.problem;
       log.failed(hint === undefined ? detail : `${detail} (${hint})`);
-      send(statusFor(error.problem, is403), [], PROBLEM_TYPE, problemBody(error.problem));
+      send(statusFor(error.problem, is403), NO_STORE, PROBLEM_TYPE, problemBody(error.problem));
     }
     return undefined;
   };
@@ -108,7 +109,7 @@ function pendingDecision(wait: LimiterWait | undefined, respond: Respond): Pendi
     clientDisconnected: () => wait?.abandon(),
     requestFailed: ({ status }) => {
       wait?.abandon();
-      respond(status, [], '');
+      respond(status, NO_STORE, '');
     },
   };
 }

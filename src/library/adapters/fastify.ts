@@ -42,6 +42,9 @@ export function fastifyAdapter(context: AdapterContext): Adapters['fastify'] {
           if (denial === CLIENT_LEFT) return endUnanswered(reply.raw);
 
           reply.code(denial.status);
+          // The headers of a reply win over those of its raw response, and an earlier hook, such as
+          // that of @fastify/caching, may have allowed caching.
+          reply.headers({ 'Cache-Control': String(reply.raw.getHeader('Cache-Control')) });
           if (options?.onDenied === undefined) reply.headers(denial.headers).send(denial.body);
           else await options.onDenied(request, reply, denial);
         })

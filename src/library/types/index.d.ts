@@ -360,8 +360,8 @@ export interface Denial {
   /** The value of `Retry-After` in milliseconds, or `Infinity` if a retry cannot succeed. */
   readonly retryAfterMs: number;
   /**
-   * The headers that describe `body`. The adapter adds `RateLimit` and `Retry-After` itself, even
-   * to a custom response.
+   * The headers that describe `body`. The adapter adds `RateLimit`, `Retry-After` and
+   * `Cache-Control` itself, even to a custom response.
    */
   readonly headers: Record<string, string>;
   readonly body: string;

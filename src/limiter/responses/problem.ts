@@ -2,7 +2,6 @@
 
 import { BoundedCache } from '../../base/bounded-cache.ts';
 import { formatMoney } from '../../base/money.ts';
-import { fieldValue } from '../../base/network/flat-fields.ts';
 import { TOO_MANY_REQUESTS } from '../../base/network/statuses.ts';
 import type { ResponseConfig } from '../../config/config.ts';
 import type { RecordEnd } from '../../customers/records/record.ts';
@@ -276,10 +275,6 @@ export function throttledResponse(config: ResponseConfig | undefined): Throttled
 
   const status = config.status === TOO_MANY_REQUESTS ? undefined : config.status;
   const headers = Object.entries(config.headers).flat();
-  // Caches never store a 429, but they may store a 404 or a 410 and serve it to other clients.
-  if (status !== undefined && fieldValue(headers, 'cache-control') === undefined) {
-    headers.push('Cache-Control', 'no-store');
-  }
   if (config.body === undefined) return { status, headers, problem: undefined };
 
   const pieces = config.body.split(RETRY_AFTER);

@@ -187,6 +187,7 @@ describe('forward auth with the documented configuration', () => {
     assert.equal(allowed.text(), 'hello');
     assert.match(denied.header('ratelimit') ?? '', /^"per-key";a=0;w=\d+$/);
     assert.match(denied.header('retry-after') ?? '', /^\d+$/);
+    assert.equal(denied.header('cache-control'), 'no-store');
     return [allowed, denied];
   };
 

@@ -91,13 +91,12 @@ describe('the response to a request over the limit', () => {
     assert.equal(field(headers, 'X-Docs'), 'https://example.com/limits');
   });
 
-  it('has the configured status, also in its problem details, and is not cacheable', async () => {
+  it('has the configured status, also in its problem details', async () => {
     const own = { ...OWN, body: undefined, status: 404 };
     const { response, headers } = await denied(limit({ response: own }));
     assert.equal(response?.status, 404);
     assert.equal(JSON.parse(response.body).status, 404);
     assert.equal(field(headers, 'Retry-After'), '13');
-    assert.equal(field(headers, 'Cache-Control'), 'no-store');
 
     const ofOtherLimit = await denied(limit());
     assert.equal(JSON.parse(ofOtherLimit.response?.body ?? '').status, 429);
