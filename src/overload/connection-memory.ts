@@ -1,6 +1,6 @@
 /** Protects a process from clients that hold too much memory, by estimates of what they hold. */
 import type { Telemetry } from '../base/vocabulary/telemetry.ts';
-import type { MemoryUsage } from './eviction-order.ts';
+import type { EvictionRank, MemoryUsage } from './eviction-order.ts';
 import { evictionOrder, isIdle, totalBytes } from './eviction-order.ts';
 
 /** A client connection, as seen by `ConnectionMemory`. */
@@ -14,8 +14,7 @@ interface Connection {
   readonly isShared?: boolean;
   /** The monotonic time at which it became idle. It is undefined if closing it would lose work. */
   readonly idleSince?: number | undefined;
-  /** If true, it is evicted only after the other connections of its client. */
-  readonly isEvictedLastOfClient?: boolean;
+  readonly evictionRank?: EvictionRank;
   /** Bytes buffered for its request and response. */
   readonly buffered: number;
   /** Closes the connection, or ends some of its requests, to free `excess` bytes. */
@@ -40,8 +39,8 @@ interface MemoryOwner {
   /** Is called after each check, so also whenever much data has arrived. */
   onChecked(): void;
   /**
-   * Is called once for each address that an eviction has hit. Closing idle connections counts only
-   * for the dominant client, because other clients have not caused the eviction.
+   * Is called once for each address that an eviction has hit. Idle connections and requests of
+   * the rank `first` count only for the dominant client, because others have not caused it.
    */
   onEvicted(address: string): void;
 }
@@ -143,7 +142,8 @@ export class ConnectionMemory {
 
       left -= freed;
       evicted++;
-      if (victim.address === dominant || !isIdle(victim)) addresses.add(victim.address);
+      const isInUse = !isIdle(victim) && victim.rank !== 'first';
+      if (isInUse || victim.address === dominant) addresses.add(victim.address);
     }
     for (const address of addresses) this.#owner.onEvicted(address);
     return evicted;
@@ -157,7 +157,7 @@ export class ConnectionMemory {
       bytes: CONNECTION_BYTES + connection.buffered,
       idleSince: connection.idleSince,
       isSpared: this.#owner.isSpared(connection),
-      isLastOfClient: connection.isEvictedLastOfClient === true,
+      rank: connection.evictionRank,
     };
   }
 

@@ -6,15 +6,17 @@
  * whose connection carries a request, and they would lose it. Closing an idle connection costs its
  * client only a new handshake. The order is therefore:
  *
- * 1. The dominant client, which holds more than half of the memory by itself. Its idle connections
+ * 1. Requests whose clients have left, and that only await a response header. Nobody misses them,
+ *    and behind a proxy, one client can pile up thousands of them with a few connections.
+ * 2. The dominant client, which holds more than half of the memory by itself. Its idle connections
  *    go first. Its active connections follow if they alone hold more than half. A proxy is never
  *    dominant, because its connections belong to many clients.
- * 2. Idle connections, beginning with the one that has been idle the longest.
- * 3. Active connections, beginning with the largest of the client whose active connections hold the
+ * 3. Idle connections, beginning with the one that has been idle the longest.
+ * 4. Active connections, beginning with the largest of the client whose active connections hold the
  *    most memory.
- * 4. Idle connections that have just had a request, because their next request may be on its way.
- *    If they hold enough memory to matter, they belong to step 2 instead.
- * 5. Spared idle connections. If they hold more than half of the memory, they go before the active
+ * 5. Idle connections that have just had a request, because their next request may be on its way.
+ *    If they hold enough memory to matter, they belong to step 3 instead.
+ * 6. Spared idle connections. If they hold more than half of the memory, they go before the active
  *    connections instead, because they would otherwise leave no room for requests.
  */
 
@@ -22,6 +24,12 @@
 const RECENT_MS = 2_000;
 /** Closing such connections is worth the risk if they hold more than this share of the memory. */
 const RELEVANT_SHARE = 1 / 16;
+
+/**
+ * Moves a request that continues without its connection in the order: before all connections, or
+ * behind the other connections of its client.
+ */
+export type EvictionRank = 'first' | 'last-of-client';
 
 /** What a connection holds at the beginning of an eviction. */
 export interface MemoryUsage {
@@ -34,8 +42,7 @@ export interface MemoryUsage {
   readonly idleSince: number | undefined;
   /** Whether the connection should stay open while it is idle. */
   readonly isSpared: boolean;
-  /** Whether the connection is evicted only after the other connections of its client. */
-  readonly isLastOfClient: boolean;
+  readonly rank: EvictionRank | undefined;
 }
 
 type Idle<Usage> = Usage & { readonly idleSince: number };
@@ -70,6 +77,7 @@ export function evictionOrder<Usage extends MemoryUsage>(
   const isOfDominant = ({ address }: Usage): boolean => address === dominant;
   const activeOfDominant = active.filter(isOfDominant);
   const groups = [
+    active.filter(({ rank }) => rank === 'first'),
     idle.filter(isOfDominant),
     totalBytes(activeOfDominant) > half ? activeOfDominant : [],
     longIdle,
@@ -110,5 +118,6 @@ function largestClientFirst<Usage extends MemoryUsage>(usages: readonly Usage[])
 }
 
 function largestFirst(a: MemoryUsage, b: MemoryUsage): number {
-  return Number(a.isLastOfClient) - Number(b.isLastOfClient) || b.bytes - a.bytes;
+  const isLast = ({ rank }: MemoryUsage): number => Number(rank === 'last-of-client');
+  return isLast(a) - isLast(b) || b.bytes - a.bytes;
 }

@@ -9,6 +9,7 @@ import type { Gateway } from '../../src/proxy/gateway.ts';
 import type { Service } from '../../src/proxy/service.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { FRAMES, frame, get, RawHttp2Client, uint32 } from '../support/clients/raw-http2.ts';
+import { bench, concurrency } from '../support/instances/limiter.ts';
 import { startProxyOnly } from '../support/instances/proxy.ts';
 import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -45,6 +46,36 @@ it('evicts an IPv6 network with many small connections, and not a larger upload'
 const GET = 'GET / HTTP/1.1\r\nHost: a\r\n\r\n';
 const UNFINISHED_HEADER = GET.slice(0, -2);
 const UNFINISHED_POST = 'POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\na';
+
+it('evicts abandoned requests before the larger request of a visitor behind a proxy', async (t) => {
+  let received = 0;
+  await using upstream = await startUpstream((request, response) => {
+    received++;
+    if (request.method === 'POST') request.resume().on('end', () => response.end('done'));
+  });
+  const { port, gateway, events } = await startProxyOnly(t, {
+    servers: [upstream.url],
+    upstream: { abandonTimeoutMs: 600_000, timeoutMs: 0 },
+    limits: bench([concurrency({ key: [[{ kind: 'global' }]], max: 1_000 })]).set,
+    connectionBytes: 1_000_000,
+    server: { minBodyRate: 0, maxHeaderBytes: 200_000 },
+    trustedProxies: ['127.0.0.1'],
+  });
+  const visitor = await RawClient.open(t, port);
+  const padding = `Connection: X-Large\r\nX-Large: ${'x'.repeat(150_000)}`;
+  visitor.send(UNFINISHED_POST.replace('Host: a', `Host: a\r\n${padding}`));
+
+  while (events.length === 0) {
+    const before = received;
+    const client = await RawClient.open(t, port);
+    client.send(GET);
+    await eventually('the request is forwarded', () => received > before);
+    client.socket.destroy();
+    await eventually('the disconnect is noticed', () => gateway.connections <= 1);
+  }
+  await assertServed(visitor, 'b');
+});
+
 /** The number of idle connections that fit into the memory. */
 const CAPACITY = 64;
 

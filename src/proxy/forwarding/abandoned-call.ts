@@ -18,6 +18,7 @@ import { runGuarded } from '../../http/guard.ts';
 import { READ_BYTES } from '../../http/read-buffer.ts';
 import type { UpstreamCall, UpstreamHandler } from '../../http/upstream-client.ts';
 import type { Meter } from '../../limiter/deciding/request-decision.ts';
+import type { EvictionRank } from '../../overload/eviction-order.ts';
 import type { Downstream } from '../downstream.ts';
 
 /** What all abandoned calls of a gateway share. */
@@ -66,9 +67,9 @@ export class AbandonedCall implements UpstreamHandler, Guard {
     this.isForHeader = meter?.awaitsUsage !== true;
   }
 
-  /** Invoices depend on the usage, so its wait is evicted only after the client's connections. */
-  get isEvictedLastOfClient(): boolean {
-    return !this.isForHeader;
+  /** No client misses a wait for the header, whereas invoices depend on a wait for the usage. */
+  get evictionRank(): EvictionRank {
+    return this.isForHeader ? 'first' : 'last-of-client';
   }
 
   /** The address of the connection that the client has left. */
