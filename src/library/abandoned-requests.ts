@@ -1,6 +1,7 @@
 /**
  * Keeps the charges of requests whose clients have left, until their handlers respond. A handler
  * usually goes on working, so its permits must stay taken, and `charge` needs its status.
+ * `limiter/deciding/needs-response.ts` decides which requests are kept.
  *
  * After a disconnect, a response emits no event when its header is written, so a timer asks.
  */
@@ -14,7 +15,7 @@ const POLL_MS = 20;
 
 /** What an adapter can observe of a handler, also after its client has left. */
 export interface HandlerWatch {
-  /** Returns whether the request has arrived completely. Otherwise, it ends with its client. */
+  /** Returns whether the handler gets the whole body. A later call may find that it does not. */
   hasWholeRequest(): boolean;
   /** Returns the status with which the handler has responded, or undefined until then. */
   status(): number | undefined;
@@ -23,6 +24,8 @@ export interface HandlerWatch {
 /** A request whose client has left before the response. */
 export interface AbandonedRequest {
   readonly handler: HandlerWatch;
+  /** Returns whether the limits still wait for the handler. */
+  isAwaited(): boolean;
   /** Settles the request. Without a status, the request stays charged. */
   settle(status: number | undefined): void;
 }
@@ -38,7 +41,7 @@ export class AbandonedRequests {
     this.#errors = errors;
   }
 
-  /** Settles a request when its handler has responded, or after `timeoutMs`. */
+  /** Settles a request when it is answered or no longer awaited, or after `timeoutMs`. */
   add(request: AbandonedRequest, timeoutMs: number): void {
     this.#deadlines.set(request, systemClock.monotonic() + timeoutMs);
     this.#timer ??= systemClock.every(POLL_MS, () => this.#settleDue(systemClock.monotonic()));
@@ -52,7 +55,7 @@ export class AbandonedRequests {
   #settleDue(now: number): void {
     for (const [request, deadline] of this.#deadlines) {
       const status = request.handler.status();
-      if (status === undefined && now < deadline) continue;
+      if (status === undefined && now < deadline && request.isAwaited()) continue;
 
       this.#deadlines.delete(request);
       // The disconnect itself can make a handler fail, which must not earn the client a refund.

@@ -14,6 +14,7 @@ import { needsResponse, outlivesClient } from '../limiter/deciding/needs-respons
 import type {
   Charges,
   GivenSender,
+  Passed,
   RequestDecision,
 } from '../limiter/deciding/request-decision.ts';
 import { stopped, UNLIMITED } from '../limiter/deciding/request-decision.ts';
@@ -178,20 +179,9 @@ export class RequestLimiter<R extends object> {
     const decision = await this.#decide(request, exchange);
     if (decision === undefined) return CLIENT_LEFT;
 
-    const { response, headers, denied, charges } = decision;
-    if (decision.kind === 'pass' && charges !== undefined) {
-      const mayOutliveClient = this.#abandonTimeoutMs > 0 && needsResponse(decision);
-      const handler = mayOutliveClient ? exchange.watchHandler?.() : undefined;
-      // The framework is done with the request by then, so a bug would end the application.
-      exchange.ended
-        .then((status) => {
-          if (status === undefined && handler?.hasWholeRequest())
-            this.#settleLater(charges, handler);
-          else settle(charges, status);
-        })
-        .catch((error: unknown) => this.#context.settings.errors.report('middleware', error));
-    }
+    if (decision.kind === 'pass') this.#settleAtEnd(decision, exchange);
 
+    const { response, headers, denied } = decision;
     setHeaders(exchange, headers);
     if (response === undefined) return undefined;
 
@@ -202,10 +192,36 @@ export class RequestLimiter<R extends object> {
     return { status, denied, retryAfterMs, headers: { 'Content-Type': contentType }, body };
   }
 
-  /** Settles a request whose client has left when its handler responds. */
-  #settleLater(charges: Charges, handler: HandlerWatch): void {
-    const request: AbandonedRequest = { handler, settle: (status) => settle(charges, status) };
-    this.#context.abandoned.add(request, this.#abandonTimeoutMs);
+  /** Settles a request when it ends. If it outlives its client, its handler ends it. */
+  #settleAtEnd(decision: Passed, exchange: AdaptedExchange): void {
+    const { charges } = decision;
+    if (charges === undefined) return;
+
+    const mayOutliveClient = this.#abandonTimeoutMs > 0 && needsResponse(decision);
+    const handler = mayOutliveClient ? exchange.watchHandler?.() : undefined;
+    const onEnd = (status: number | undefined): void => {
+      if (status === undefined && handler !== undefined) {
+        this.#abandon(decision, charges, exchange.method, handler);
+      } else settle(charges, status);
+    };
+    // The framework is done with the request by then, so a bug would end the application.
+    exchange.ended
+      .then(onEnd)
+      .catch((error: unknown) => this.#context.settings.errors.report('middleware', error));
+  }
+
+  /** Settles a request whose client has left: now, or when its handler responds. */
+  #abandon(decision: Passed, charges: Charges, method: string, handler: HandlerWatch): void {
+    const request: AbandonedRequest = {
+      handler,
+      isAwaited() {
+        const isComplete = handler.hasWholeRequest();
+        return outlivesClient(decision, { method, isComplete, looksLikeGrpc: false });
+      },
+      settle: (status) => settle(charges, status),
+    };
+    if (request.isAwaited()) this.#context.abandoned.add(request, this.#abandonTimeoutMs);
+    else request.settle(undefined);
   }
 
   /** Resolves with undefined if the client has left while its request waited. */

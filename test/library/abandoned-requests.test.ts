@@ -10,13 +10,16 @@ import { Readable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
+import type { WebSocketServerLike } from '@hono/node-server';
 import { createAdaptorServer } from '@hono/node-server';
 import fastify from 'fastify';
 import { Hono } from 'hono';
+import { WebSocketServer } from 'ws';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Limiter, LimiterOptions } from '../../src/library/types/index.d.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { letTimePass } from '../support/time/let-time-pass.ts';
 
 const express = createRequire(import.meta.url)('express');
 
@@ -25,6 +28,8 @@ interface ExpressResponse {
   sendFile(path: string, options: object, onEnd: () => void): void;
 }
 
+const GET = 'GET / HTTP/1.1\r\nHost: a\r\n';
+const POST = 'POST / HTTP/1.1\r\nHost: a\r\n';
 const KEY = 'a';
 const BY_KEY = { key: () => KEY };
 const PERMIT_LIMIT = { algorithm: 'concurrency', max: 1 } as const;
@@ -63,10 +68,12 @@ const FRAMEWORKS: Record<string, Serve> = {
   async Fastify(limiter, options, work) {
     const app = fastify()
       .addHook('onRequest', limiter.fastify(options))
-      .get('/', async (_request, reply) => {
+      .all('/', async (_request, reply) => {
         reply.code(await work());
         return 'done';
       });
+    // Like the plugins for uploads, this parser leaves the body to the handler.
+    app.addContentTypeParser('*', (_request, _body, done) => done(null));
     await app.ready();
     return app.server;
   },
@@ -100,19 +107,37 @@ async function start(t: TestContext, serve: Serve, limit: LimiterOptions, more =
   return { limiter, server, port, started, respond: status.resolve };
 }
 
-/** Lets a client leave while the handler works, and waits until the middleware has noticed. */
+type Site = Awaited<ReturnType<typeof start>>;
+
+/** Lets a client leave once `started` resolves, and waits until the middleware has noticed. */
+async function leave(t: TestContext, { server, port, started }: Site, text: string) {
+  const connected = once(server, 'connection');
+  const client = await RawClient.open(t, port);
+  client.send(text);
+  const [socket] = await connected;
+  await started();
+
+  const closed = new Promise((resolve) => socket.on('error', () => {}).once('close', resolve));
+  client.socket.resetAndDestroy();
+  await closed;
+  await nextIteration();
+}
+
+/** Starts a server, and lets the client of a GET leave while the handler works. */
 async function abandon(t: TestContext, serve: Serve, limit: LimiterOptions, more = {}) {
   const site = await start(t, serve, limit, more);
-  const connected = once(site.server, 'connection');
-  const client = await RawClient.open(t, site.port);
-  client.send('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
-  const [socket] = await connected;
-  await site.started();
-
-  client.socket.destroy();
-  await once(socket, 'close');
-  await nextIteration();
+  await leave(t, site, `${GET}\r\n`);
   return site;
+}
+
+/** Asserts that the request of a client that has left holds the permit until it is answered. */
+async function assertHeldUntilResponse({ limiter, respond }: Site): Promise<void> {
+  // The limiter looks at abandoned requests every 20 ms.
+  await letTimePass(50);
+  assert.equal(await hasRoom(limiter), false);
+
+  respond(200);
+  await eventually('the permit is free', () => hasRoom(limiter));
 }
 
 for (const [name, serve] of Object.entries(FRAMEWORKS)) {
@@ -197,7 +222,7 @@ for (const [name, serve] of Object.entries(STREAMING)) {
 
 for (const [name, serve] of Object.entries(FRAMEWORKS)) {
   it(`in ${name}, an incomplete upload releases a shared permit immediately`, async (t) => {
-    const upload = 'GET / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\npart';
+    const upload = 'POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\npart';
     const { limiter, port, started } = await start(t, serve, CAPACITY);
     const client = await RawClient.open(t, port);
     client.send(upload);
@@ -207,6 +232,77 @@ for (const [name, serve] of Object.entries(FRAMEWORKS)) {
     await eventually('the permit is free', () => hasRoom(limiter));
   });
 }
+
+const REQUESTS_THAT_RUN = {
+  'a GET without its chunks': `${GET}Transfer-Encoding: chunked\r\n\r\n`,
+  'a GET with a part of its body': `${GET}Content-Length: 9\r\n\r\npart`,
+  'a GET with a body that nobody reads': `${GET}Content-Length: 1\r\n\r\nx`,
+  'a GET with Upgrade': `${GET}Connection: upgrade\r\nUpgrade: x\r\n\r\n`,
+  'a POST without a body': `${POST}\r\n`,
+  'a POST with a body that nobody reads': `${POST}Content-Length: 1\r\n\r\nx`,
+  'a POST with JSON': `${POST}Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}`,
+};
+
+for (const [name, serve] of Object.entries(FRAMEWORKS)) {
+  for (const [kind, text] of Object.entries(REQUESTS_THAT_RUN)) {
+    it(`in ${name}, ${kind} keeps a shared permit after its client has left`, async (t) => {
+      const site = await start(t, serve, CAPACITY);
+      await leave(t, site, text);
+      await assertHeldUntilResponse(site);
+    });
+  }
+}
+
+it('in Hono with WebSockets, an ordinary route keeps its permit despite Upgrade', async (t) => {
+  const websocket = { server: new WebSocketServer({ noServer: true }) as WebSocketServerLike };
+  const serve: Serve = async (...parts) =>
+    createAdaptorServer({ fetch: honoApp(...parts).fetch, websocket });
+  const site = await start(t, serve, CAPACITY);
+  await leave(t, site, `${GET}Connection: upgrade\r\nUpgrade: websocket\r\n\r\n`);
+  await assertHeldUntilResponse(site);
+});
+
+describe('in Fastify, a client that leaves during an asynchronous hook', () => {
+  /** Lets the client leave during the hook, which then ends. The handler waits for `respond`. */
+  async function leaveDuringHook(t: TestContext, text: string): Promise<Site> {
+    const hookStarted = Promise.withResolvers<void>();
+    const hookEnded = Promise.withResolvers<void>();
+    const serve: Serve = async (limiter, options, work) => {
+      const app = fastify()
+        .addHook('onRequest', limiter.fastify(options))
+        .addHook('onRequest', () => {
+          hookStarted.resolve();
+          return hookEnded.promise;
+        })
+        .all('/', () => work());
+      await app.ready();
+      return app.server;
+    };
+    const site = await start(t, serve, CAPACITY);
+    await leave(t, { ...site, started: () => hookStarted.promise.then(() => true) }, text);
+    hookEnded.resolve();
+    return site;
+  }
+
+  const unparsed = {
+    'a body': 'Content-Type: application/json\r\nContent-Length: 2\r\n\r\n{}',
+    'an empty body': 'Content-Type: text/plain\r\nContent-Length: 0\r\n\r\n',
+  };
+  for (const [name, rest] of Object.entries(unparsed)) {
+    it(`releases the permit of a POST with ${name}, whose handler never runs`, async (t) => {
+      const { limiter } = await leaveDuringHook(t, POST + rest);
+      await eventually('the permit is free', () => hasRoom(limiter));
+    });
+  }
+
+  for (const kind of ['a GET with a body that nobody reads', 'a POST without a body'] as const) {
+    it(`keeps the permit of ${kind}, whose handler runs`, async (t) => {
+      const site = await leaveDuringHook(t, REQUESTS_THAT_RUN[kind]);
+      await site.started();
+      await assertHeldUntilResponse(site);
+    });
+  }
+});
 
 /** Applications with two limiters, whose handler is never reached. */
 const CHAINS: Record<string, (first: Limiter, second: Limiter) => Promise<Server>> = {

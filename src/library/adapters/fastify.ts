@@ -1,4 +1,5 @@
 /** Limits the requests of a Fastify application: `app.addHook('onRequest', limiter.fastify())`. */
+import type { IncomingMessage } from 'node:http';
 import type { AdapterContext } from '../request-limiter.ts';
 import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, FastifyRequestLike } from '../types/index.d.ts';
@@ -36,7 +37,7 @@ export function fastifyAdapter(context: AdapterContext): Adapters['fastify'] {
       if (limiter.usesAddressOfFramework) warnIfAllProxiesAreTrusted(request);
 
       limiter
-        .run(request, nodeExchange(request.raw, reply.raw))
+        .run(request, nodeExchange(request.raw, reply.raw, canBeParsed))
         .then(async (denial) => {
           if (denial === undefined) return done();
           if (denial === CLIENT_LEFT) return endUnanswered(reply.raw);
@@ -51,6 +52,17 @@ export function fastifyAdapter(context: AdapterContext): Adapters['fastify'] {
         .catch((error: unknown) => done(asError(error)));
     };
   };
+}
+
+/**
+ * Returns whether Fastify gets the whole body of a request whose client has left. Node.js discards
+ * a body that nobody has read by then, as during an asynchronous hook. If a parser begins to read
+ * afterwards, it waits forever, and the handler never runs. Without a parser, the handler does run.
+ */
+function canBeParsed(request: IncomingMessage): boolean {
+  const isDiscarded = request.destroyed && !request.readableEnded;
+  const isParserStuck = isDiscarded && request.listenerCount('data') > 0;
+  return request.complete && !isParserStuck;
 }
 
 /**

@@ -5,7 +5,7 @@ import type { AdaptedExchange, AdapterContext } from '../request-limiter.ts';
 import { CLIENT_LEFT, RequestLimiter } from '../request-limiter.ts';
 import type { Adapters, HonoContextLike } from '../types/index.d.ts';
 import { responseOf } from './fetch.ts';
-import { isComplete, nodeExchange } from './node-exchange.ts';
+import { nodeExchange } from './node-exchange.ts';
 
 /** What `@hono/node-server` puts into the `env` of a context. */
 interface NodeBindings {
@@ -41,7 +41,7 @@ export function honoAdapter(context: AdapterContext): Adapters['hono'] {
       let hasResponded = false;
       const exchange = nodeExchange(env.incoming, outgoing);
       exchange.watchHandler = () => ({
-        hasWholeRequest: () => isComplete(env.incoming),
+        hasWholeRequest: () => env.incoming.complete,
         status: () => (hasResponded ? honoContext.res.status : undefined),
       });
 

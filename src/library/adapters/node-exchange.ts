@@ -18,8 +18,16 @@ interface NodeRequest extends IncomingMessage {
   readonly stream?: Http2Stream;
 }
 
-/** Describes a request of `node:http` and its future response. */
-export function nodeExchange(request: NodeRequest, response: ServerResponse): AdaptedExchange {
+/**
+ * Describes a request of `node:http` and its future response.
+ *
+ * @param isWhole returns whether the handler gets the whole body, although its client has left
+ */
+export function nodeExchange(
+  request: NodeRequest,
+  response: ServerResponse,
+  isWhole: (request: IncomingMessage) => boolean = isComplete,
+): AdaptedExchange {
   const { method = '', url = '', originalUrl = url } = request;
   const statusIfSent = () => (response.headersSent ? response.statusCode : undefined);
   const ended = endOf(request, response).then(statusIfSent, statusIfSent);
@@ -32,8 +40,10 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
     peer: peerAddressOf(request.socket),
     ended,
     watchHandler() {
-      // Over HTTP/2, a response whose stream is closed ignores what the handler writes.
-      return request.httpVersionMajor === 2 ? undefined : watchResponse(request, response);
+      // Over HTTP/2, a response whose stream is closed ignores what the handler writes. Express and
+      // Fastify give an upgrade only to the handlers of WebSockets, which write no response.
+      if (request.httpVersionMajor === 2 || request.upgrade) return undefined;
+      return { hasWholeRequest: () => isWhole(request), status: watchStatus(response) };
     },
     departure() {
       const controller = new AbortController();
@@ -56,9 +66,8 @@ export function nodeExchange(request: NodeRequest, response: ServerResponse): Ad
   };
 }
 
-/** Returns whether a request has arrived completely. An upgrade never counts as complete. */
-export function isComplete({ complete, upgrade }: NodeRequest): boolean {
-  return complete && upgrade !== true;
+function isComplete({ complete }: IncomingMessage): boolean {
+  return complete;
 }
 
 /** Ends the response of a client that has left a queue, because earlier limiters wait for that. */
@@ -74,18 +83,15 @@ export function endUnanswered(response: ServerResponse): void {
  * Watches for the ways in which a handler responds. After a disconnect, neither `end` nor a piped
  * stream, such as a file, writes the header.
  */
-function watchResponse(request: NodeRequest, response: ServerResponse): HandlerWatch {
+function watchStatus(response: ServerResponse): HandlerWatch['status'] {
   let isPiped = false;
   response.once('pipe', () => {
     isPiped = true;
   });
 
-  return {
-    hasWholeRequest: () => isComplete(request),
-    status() {
-      const hasResponded = response.headersSent || response.writableEnded || isPiped;
-      return hasResponded ? response.statusCode : undefined;
-    },
+  return () => {
+    const hasResponded = response.headersSent || response.writableEnded || isPiped;
+    return hasResponded ? response.statusCode : undefined;
   };
 }
 

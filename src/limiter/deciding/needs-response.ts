@@ -1,9 +1,43 @@
 /**
- * Decides whether a request goes on after its client has left. Most applications keep working on
- * such a request, so a client could otherwise evade a limit by hanging up.
+ * Decides whether a request outlives its client, for the proxy and the library. Most applications
+ * keep working when their connection closes, so a client could otherwise evade a limit by leaving.
+ *
+ * **If a limit needs the response, a request that was sent keeps its permits and its cost until the
+ * response begins, or `abandonTimeout` ends.** What the client merely claims changes nothing: an
+ * upgrade, a content type, a deadline, or a body for a GET. There are two exceptions, which honest
+ * clients need:
+ *
+ * - An unfinished upload. The application waits for the rest, and would never respond.
+ * - A gRPC call. Its server stops when the call is canceled, and a stream may have no header until
+ *   its first event.
+ *
+ * An attacker can trigger both with a POST, so the documentation names them. Before you add another
+ * exception, ask who can trigger it. Neither concerns the usage of an LLM (`Meter.awaitsUsage`).
  */
 import type { Passed } from './request-decision.ts';
 import type { SenderDemand } from './sender.ts';
+
+/** A request that has been sent to the application, and whose client has left before the response. */
+export interface UnansweredRequest {
+  readonly method: string;
+  /** Whether the application gets the whole body. It is also true if there is no body. */
+  readonly isComplete: boolean;
+  /** Whether it has the content type of gRPC or of a Connect stream, and an `http2` upstream. */
+  readonly looksLikeGrpc: boolean;
+}
+
+/** Returns whether a request keeps its permits and its cost until its response begins. */
+export function outlivesClient(decision: Passed, request: UnansweredRequest): boolean {
+  const { method, isComplete, looksLikeGrpc } = request;
+  const isUnfinishedUpload = !isComplete && mayUpload(method);
+  const isGrpcCall = looksLikeGrpc && method === 'POST';
+  return !isUnfinishedUpload && !isGrpcCall && needsResponse(decision);
+}
+
+/** Applications begin to work on a GET or HEAD without the body that it announces. */
+export function mayUpload(method: string): boolean {
+  return method !== 'GET' && method !== 'HEAD';
+}
 
 /** Returns whether an enforced limit needs the response header, even if the client does not. */
 export function needsResponse({ sender }: Passed): boolean {
