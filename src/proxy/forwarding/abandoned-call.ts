@@ -4,7 +4,8 @@
  * Most applications keep working when their connection closes. If a request ended with its client,
  * clients that give up after 1 s of 4 s of work would get 16 requests past a `concurrency` limit of
  * 4, and a limit would never learn the status or the cost. So the call goes on until the response
- * header. It is not half-closed, because Go's server would answer with a 200.
+ * header, by the rule in `limiter/deciding/needs-response.ts`. It is not half-closed, because Go's
+ * server would answer with a 200.
  *
  * LLM APIs report the usage at the end of a response, and it includes tokens that never pass the
  * proxy, such as hidden reasoning. Such a call goes on until its usage is known.
@@ -13,13 +14,15 @@ import type { Buffer } from 'node:buffer';
 import type { Duplex } from 'node:stream';
 import type { Clock, Timer } from '../../base/clock.ts';
 import type { ErrorLog } from '../../base/logger.ts';
+import { BAD_GATEWAY, SWITCHING_PROTOCOLS } from '../../base/network/statuses.ts';
 import type { Guard } from '../../http/guard.ts';
 import { runGuarded } from '../../http/guard.ts';
 import { READ_BYTES } from '../../http/read-buffer.ts';
-import type { UpstreamCall, UpstreamHandler } from '../../http/upstream-client.ts';
+import type { UpstreamCall, UpstreamFailure, UpstreamHandler } from '../../http/upstream-client.ts';
 import type { Meter } from '../../limiter/deciding/request-decision.ts';
 import type { EvictionRank } from '../../overload/eviction-order.ts';
 import type { Downstream } from '../downstream.ts';
+import { isBrokenOff, isCanceled } from '../upstreams/failure-causes.ts';
 
 /** What all abandoned calls of a gateway share. */
 export interface AbandonedCallContext {
@@ -47,23 +50,24 @@ export class AbandonedCall implements UpstreamHandler, Guard {
   readonly isForHeader: boolean;
   #deadline: Timer | undefined = undefined;
   #onOver: (() => void) | undefined = undefined;
-  /**
-   * Whether the call has failed. If no response had begun, the reserved units are refunded, as they
-   * are for a client that stays.
-   */
-  hasFailed = false;
+  /** Whether the meter has seen the response header. */
+  #hasHeader: boolean;
+  /** Whether the server has refused the request unseen, so that its units are refunded. */
+  wasRefused = false;
 
-  /** Prepares the wait, which `start` begins. */
+  /** Prepares the wait, which `start` begins. `hasHeader` tells whether the response has begun. */
   constructor(
     downstream: Downstream,
     context: AbandonedCallContext,
     call: UpstreamCall,
     meter: Meter | undefined,
+    hasHeader: boolean,
   ) {
     this.#downstream = downstream;
     this.#context = context;
     this.#call = call;
     this.#meter = meter;
+    this.#hasHeader = hasHeader;
     this.isForHeader = meter?.awaitsUsage !== true;
   }
 
@@ -131,8 +135,13 @@ export class AbandonedCall implements UpstreamHandler, Guard {
   }
 
   onHead(status: number, fields: readonly string[]): void {
-    runGuarded(this, () => this.#meter?.begin(status, fields));
+    this.#beginResponse(status, fields);
     if (this.isForHeader) this.end();
+  }
+
+  #beginResponse(status: number, fields: readonly string[]): void {
+    this.#hasHeader = true;
+    runGuarded(this, () => this.#meter?.begin(status, fields));
   }
 
   onData(chunk: Buffer): void {
@@ -152,13 +161,18 @@ export class AbandonedCall implements UpstreamHandler, Guard {
     this.end();
   }
 
-  onFailure(): void {
-    this.hasFailed = true;
+  /** Ends the wait. The request is charged as if its client had stayed. */
+  onFailure(failure: UpstreamFailure): void {
+    const hasFailed =
+      isBrokenOff(failure) && !isCanceled(failure, this.#downstream.received.head.raw);
+    if (hasFailed && !this.#hasHeader) this.#beginResponse(BAD_GATEWAY, []);
+    this.wasRefused = failure.kind === 'rejected';
     this.end();
   }
 
-  onUpgrade(_fields: readonly string[], socket: Duplex): void {
+  onUpgrade(fields: readonly string[], socket: Duplex): void {
     socket.destroy();
+    this.#beginResponse(SWITCHING_PROTOCOLS, fields);
     this.end();
   }
 

@@ -7,6 +7,7 @@ import { forwardableTrailers } from '../../http/http-syntax.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import { BUFFER_OBJECT_BYTES, ownConcat } from '../../http/read-buffer.ts';
 import type { UpstreamCall } from '../../http/upstream-client.ts';
+import { mayUpload } from '../../limiter/deciding/needs-response.ts';
 import type { Route } from '../router.ts';
 
 /**
@@ -151,7 +152,9 @@ export class RequestBody implements BodyConsumer {
     if (this.#collectBytes === 0) {
       const { requestHeaders, limits } = this.route;
       const removed = [...(requestHeaders?.names ?? []), ...(limits.credentials?.headers ?? [])];
-      this.#call?.end(trailers.length === 0 ? trailers : forwardableTrailers(trailers, removed));
+      // Trailers that are too large for the server end the call, which only an upload may do early.
+      const hasTrailers = trailers.length > 0 && mayUpload(this.#request.method);
+      this.#call?.end(hasTrailers ? forwardableTrailers(trailers, removed) : []);
     } else if (this.#chunks !== undefined) {
       const [only] = this.#chunks;
       const content =

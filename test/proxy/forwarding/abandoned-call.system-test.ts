@@ -24,6 +24,7 @@ interface Held {
   readonly response: Pick<ServerResponse, 'end' | 'write' | 'destroy'> & {
     writeHead(status: number, fields?: Record<string, string>): unknown;
   };
+  isComplete: boolean;
   isCanceled: boolean;
 }
 
@@ -31,12 +32,22 @@ interface Held {
  * Starts an application that holds requests for `/slow`, and an instance with these limits. Its
  * `abandonTimeout` is longer than any test.
  */
-async function start(t: TestContext, limits: object, upstream: Record<string, unknown> = {}) {
+async function start(
+  t: TestContext,
+  limits: object,
+  upstream: Record<string, unknown> = {},
+  config: object = {},
+) {
   const held: Held[] = [];
-  const server = upstream['http2'] ? createHttp2Server() : createServer();
+  const server = upstream['http2']
+    ? createHttp2Server({ settings: { maxHeaderListSize: 4_096 } })
+    : createServer();
   server.on('request', (message, response: ServerResponse) => {
     if (message.resume().url !== '/slow') return void response.end();
-    const call: Held = { response, isCanceled: false };
+    const call: Held = { response, isComplete: false, isCanceled: false };
+    message.on('end', () => {
+      call.isComplete = true;
+    });
     response.on('close', () => {
       call.isCanceled = true;
     });
@@ -50,6 +61,7 @@ async function start(t: TestContext, limits: object, upstream: Record<string, un
     upstreams: { app: { servers: [origin], abandonTimeout: '10m', timeout: '10m', ...upstream } },
     routes: [{ upstream: 'app', limits: Object.keys(limits) }],
     limits,
+    ...config,
   });
   t.after(async () => {
     for (const { response } of held) response.destroy();
@@ -63,6 +75,7 @@ async function start(t: TestContext, limits: object, upstream: Record<string, un
   };
   return {
     app,
+    server,
     held,
     nextHeld,
     /** Sends a request, and leaves. Resolves when the instance has closed its side, too. */
@@ -77,9 +90,9 @@ async function start(t: TestContext, limits: object, upstream: Record<string, un
       return call;
     },
     nextStatus: async () => (await request({ port: app.port })).status,
-    settled: () =>
+    settled: (error = 'client_aborted') =>
       eventually('the request is logged', () =>
-        logLines(app).find((line) => line['error'] === 'client_aborted'),
+        logLines(app).find((line) => line['error'] === error),
       ),
   };
 }
@@ -142,6 +155,82 @@ describe('a request whose client has left keeps', () => {
   });
 });
 
+describe('a request cannot release its permit early', () => {
+  const HEAD = 'HEAD /slow HTTP/1.1\r\nHost: h\r\n';
+  const POST = 'POST /slow HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n';
+  const GRPC = 'Content-Type: application/grpc\r\n';
+  const claims = [
+    { name: 'with Upgrade', text: `${GET}Connection: Upgrade\r\nUpgrade: x\r\n`, http2: false },
+    { name: 'as a GET with chunks', text: `${GET}Transfer-Encoding: chunked\r\n`, http2: false },
+    { name: 'as a GET with a length', text: `${GET}Content-Length: 5000000\r\n`, http2: true },
+    { name: 'as a HEAD with a length', text: `${HEAD}Content-Length: 5000000\r\n`, http2: false },
+    { name: 'as a GET of gRPC', text: GET + GRPC, http2: true },
+    { name: 'as a POST of gRPC to HTTP/1.1', text: POST + GRPC, http2: false },
+  ];
+  for (const { name, text, http2 } of claims) {
+    it(name, async (t) => {
+      const site = await start(t, { capacity: CAPACITY }, { http2 });
+      const call = await site.leave(`${text}\r\n`);
+      assert.equal(await site.nextStatus(), 429);
+      assert.equal(call.isCanceled, false);
+
+      call.response.end();
+      await site.settled();
+      assert.equal(await site.nextStatus(), 200);
+    });
+  }
+
+  it('as a GET with trailers that are too large for the server', async (t) => {
+    const site = await start(t, { capacity: CAPACITY }, { http2: true });
+    const call = await site.leave(`${GET}Transfer-Encoding: chunked\r\n\r\n`, (held, client) => {
+      client.send(`0\r\nPadding: ${'x'.repeat(6_000)}\r\n\r\n`);
+      return eventually('the request has ended', () => held.isComplete || held.isCanceled);
+    });
+    assert.equal(await site.nextStatus(), 429);
+    assert.equal(call.isCanceled, false);
+  });
+
+  it('as a GET whose body pauses for too long', async (t) => {
+    const server = { streamIdleTimeout: '1s', minBodyRate: 0 };
+    const site = await start(t, { capacity: CAPACITY }, {}, { server });
+    await site.leave(`${GET}Content-Length: 5000000\r\n\r\n`, (_call, client) =>
+      client.until((text) => text.includes('stream_idle')),
+    );
+    assert.equal(await site.nextStatus(), 429);
+  });
+
+  it('with grpc-timeout', async (t) => {
+    const site = await start(t, { capacity: CAPACITY }, { http2: true });
+    // An open connection lets the request reach the application before its deadline.
+    assert.equal(await site.nextStatus(), 200);
+    const arrived = site.nextHeld();
+    const headers = { 'grpc-timeout': '1m' };
+    assert.equal((await request({ port: site.app.port, path: '/slow', headers })).status, 504);
+    const call = await arrived;
+    assert.equal(await site.nextStatus(), 429);
+
+    call.response.end();
+    await site.settled('deadline_exceeded');
+    assert.equal(await site.nextStatus(), 200);
+  });
+});
+
+it('an abandoned WebSocket handshake is closed when the application accepts it', async (t) => {
+  const site = await start(t, { capacity: CAPACITY, guesses: GUESSES });
+  const upgrading = once(site.server, 'upgrade');
+  const client = await RawClient.open(t, site.app.port);
+  client.send(`${GET}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n`);
+  const [, socket] = await upgrading;
+  client.socket.end();
+  await client.closed();
+
+  socket.write('HTTP/1.1 101 Switching\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
+  await once(socket.resume(), 'end');
+  socket.destroy();
+  await site.settled();
+  assert.equal(await site.nextStatus(), 200);
+});
+
 describe('a canceled login', () => {
   for (const [status, next] of [
     [200, 200],
@@ -152,6 +241,19 @@ describe('a canceled login', () => {
       const { response } = await site.leave();
       response.writeHead(status);
       response.end();
+      await site.settled();
+      assert.equal(await site.nextStatus(), next);
+    });
+  }
+
+  for (const [statuses, next] of [
+    [['4xx', '5xx'], 429],
+    [['4xx'], 200],
+  ] as const) {
+    it(`is a 502 for a charge of ${statuses} if the application closes the connection`, async (t) => {
+      const site = await start(t, { guesses: { ...GUESSES, charge: { status: statuses } } });
+      const { response } = await site.leave();
+      response.destroy();
       await site.settled();
       assert.equal(await site.nextStatus(), next);
     });
@@ -224,27 +326,19 @@ describe('a call is canceled immediately', () => {
     await canceled(await site.leave(upload));
   });
 
-  it('if it asks for a WebSocket', async (t) => {
-    const site = await start(t, { capacity: CAPACITY });
-    const arrived = site.nextHeld();
-    const client = await RawClient.open(t, site.app.port);
-    client.send(`${GET}Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n`);
-    const call = await arrived;
-    client.socket.resetAndDestroy();
-    await canceled(call);
-  });
-
-  it('if it is a gRPC call', async (t) => {
-    const site = await start(t, { capacity: CAPACITY }, { http2: true });
-    const arrived = site.nextHeld();
-    const session = openSession(t, site.app.url);
-    const headers = { ':method': 'POST', ':path': '/slow', 'content-type': 'application/grpc' };
-    const stream = session.request(headers).end(Buffer.alloc(5));
-    const call = await arrived;
-    stream.close(constants.NGHTTP2_CANCEL);
-    await canceled(call);
-    await destroySession(session);
-  });
+  for (const type of ['application/grpc', 'application/connect+proto']) {
+    it(`if it is a POST of ${type} to an upstream with HTTP/2`, async (t) => {
+      const site = await start(t, { capacity: CAPACITY }, { http2: true });
+      const arrived = site.nextHeld();
+      const session = openSession(t, site.app.url);
+      const headers = { ':method': 'POST', ':path': '/slow', 'content-type': type };
+      const stream = session.request(headers).end(Buffer.alloc(5));
+      const call = await arrived;
+      stream.close(constants.NGHTTP2_CANCEL);
+      await canceled(call);
+      await destroySession(session);
+    });
+  }
 
   it('when the instance stops', async (t) => {
     const site = await start(t, { capacity: CAPACITY });

@@ -4,13 +4,15 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { constants, createServer as createHttp2Server } from 'node:http2';
+import { constants, createServer as createHttp2Server, Http2ServerResponse } from 'node:http2';
 import type { AddressInfo, Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { createGzip, constants as zlib } from 'node:zlib';
 import OpenAI, { APIUserAbortError } from 'openai';
+import type { Clock } from '../../../src/base/clock.ts';
+import { systemClock } from '../../../src/base/clock.ts';
 import { HTTP_ERRORS } from '../../../src/http/problems/http-errors.ts';
 import type { Meter } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
@@ -26,6 +28,7 @@ import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
+import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const PATH = '/v1/chat/completions';
 const QUOTA = 1_000_000;
@@ -69,6 +72,7 @@ interface Options {
   readonly tokens?: object;
   readonly limits?: object;
   readonly config?: object;
+  readonly clock?: Clock;
 }
 
 /** Starts an upstream and an instance, which reads on for longer than any test takes. */
@@ -89,13 +93,16 @@ async function start(t: TestContext, options: Options = {}) {
     ...options.tokens,
   };
   const limits = { tokens, ...options.limits };
-  const app = await startInProcess({
-    log: { access: 1 },
-    upstreams: { llm: { servers: [origin], abandonTimeout: '10m', ...options.upstream } },
-    routes: [{ upstream: 'llm', limits: Object.keys(limits) }],
-    limits,
-    ...options.config,
-  });
+  const app = await startInProcess(
+    {
+      log: { access: 1 },
+      upstreams: { llm: { servers: [origin], abandonTimeout: '10m', ...options.upstream } },
+      routes: [{ upstream: 'llm', limits: Object.keys(limits) }],
+      limits,
+      ...options.config,
+    },
+    options.clock,
+  );
   t.after(async () => {
     for (const call of calls) call.response.destroy();
     await app[Symbol.asyncDispose]();
@@ -184,6 +191,11 @@ function unitsIn(line: Readonly<Record<string, unknown>>): number | undefined {
   return (line['usage'] as { tokens: { units: number } } | undefined)?.tokens.units;
 }
 
+function estimatedUnitsIn(line: Readonly<Record<string, unknown>>): number {
+  const usage = line['usage'] as { tokens: { estimatedUnits?: number } } | undefined;
+  return usage?.tokens.estimatedUnits ?? 0;
+}
+
 async function assertChargedExactly(setup: Setup, error?: string): Promise<void> {
   assert.equal(unitsIn(await setup.logged(error)), USAGE.total_tokens);
   const reply = await setup.admin('/v1/limits/tokens/keys/global');
@@ -255,6 +267,54 @@ describe('a client that leaves', () => {
     await setup.noticed();
     body.end(ENDING);
     await assertChargedExactly(setup);
+  });
+
+  for (const hasBegun of [false, true]) {
+    it(`is charged if its grpc-timeout ends ${hasBegun ? 'in' : 'before'} the response`, async (t) => {
+      let skippedMs = 0;
+      const clock = systemClockWith({ monotonic: () => systemClock.monotonic() + skippedMs });
+      const setup = await start(t, { upstream: { http2: true }, clock });
+      const client = await RawClient.open(t, setup.app.port);
+      const headers = { ...JSON_TYPE, 'grpc-timeout': '100S' };
+      const arrived = setup.nextCall();
+      client.send(String(formatRequest({ ...setup.post, headers })));
+      const call = await arrived;
+      const begun = hasBegun ? call.stream() : undefined;
+      if (hasBegun) await client.until((text) => text.includes('word'));
+
+      skippedMs = 101_000;
+      await client.until((text) => text.includes('deadline') || client.ended || client.failed);
+      (begun ?? call.stream()).end(ENDING);
+      await assertChargedExactly(setup, 'deadline_exceeded');
+    });
+  }
+
+  for (const hasLeft of [false, true]) {
+    const when = hasLeft ? 'after' : 'before';
+    it(`pays an estimate if the server obeys its grpc-timeout ${when} it leaves`, async (t) => {
+      const setup = await start(t, { upstream: { http2: true } });
+      const client = await RawClient.open(t, setup.app.port);
+      const headers = { ...JSON_TYPE, 'grpc-timeout': '1H' };
+      const arrived = setup.nextCall();
+      client.send(String(formatRequest({ ...setup.post, headers })));
+      const { response } = await arrived;
+      if (hasLeft) {
+        client.socket.destroy();
+        await setup.noticed();
+      }
+
+      assert.ok(response instanceof Http2ServerResponse);
+      response.stream.close(constants.NGHTTP2_CANCEL);
+      const line = await setup.logged(hasLeft ? 'client_aborted' : 'call_canceled');
+      assert.ok(estimatedUnitsIn(line) > 0);
+    });
+  }
+
+  it('pays for the text so far if the server then fails', async (t) => {
+    const setup = await start(t);
+    const { call } = await leaveStream(setup);
+    call.response.destroy();
+    assert.ok(estimatedUnitsIn(await setup.logged()) > 0);
   });
 
   it('is charged after it provokes the end of its connection', async (t) => {

@@ -73,7 +73,7 @@ test('settling knows whether the server may still process the request', async (t
   );
   const cases = [
     [silent.url, ['settle true']],
-    [closing.url, ['settle false']],
+    [closing.url, ['begin 502', 'settle false']],
     ['http://127.0.0.1:9', ['settle false']],
     [partial.url, ['begin 200', 'settle false']],
   ] as const;
