@@ -15,8 +15,11 @@ const POLL_MS = 20;
 
 /** What an adapter can observe of a handler, also after its client has left. */
 export interface HandlerWatch {
-  /** Returns whether the handler gets the whole body. A later call may find that it does not. */
-  hasWholeRequest(): boolean;
+  /**
+   * Returns whether the application gets the whole body. The result can change to false after the
+   * client has left, when a parser begins to read a body that Node.js has discarded.
+   */
+  isComplete(): boolean;
   /** Returns the status with which the handler has responded, or undefined until then. */
   status(): number | undefined;
 }

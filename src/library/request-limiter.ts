@@ -192,7 +192,7 @@ export class RequestLimiter<R extends object> {
     return { status, denied, retryAfterMs, headers: { 'Content-Type': contentType }, body };
   }
 
-  /** Settles a request when it ends. If it outlives its client, its handler ends it. */
+  /** Settles the charges when the response has been sent, or when the client has left. */
   #settleAtEnd(decision: Passed, exchange: AdaptedExchange): void {
     const { charges } = decision;
     if (charges === undefined) return;
@@ -215,7 +215,7 @@ export class RequestLimiter<R extends object> {
     const request: AbandonedRequest = {
       handler,
       isAwaited() {
-        const isComplete = handler.hasWholeRequest();
+        const isComplete = handler.isComplete();
         return outlivesClient(decision, { method, isComplete, looksLikeGrpc: false });
       },
       settle: (status) => settle(charges, status),

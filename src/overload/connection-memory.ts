@@ -39,8 +39,8 @@ interface MemoryOwner {
   /** Is called after each check, so also whenever much data has arrived. */
   onChecked(): void;
   /**
-   * Is called once for each address that an eviction has hit. Idle connections and requests of
-   * the rank `first` count only for the dominant client, because others have not caused it.
+   * Is called once for each address that has lost a request in progress, and for the dominant
+   * client if it has lost anything. Other addresses have not caused the eviction.
    */
   onEvicted(address: string): void;
 }

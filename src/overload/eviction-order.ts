@@ -26,8 +26,8 @@ const RECENT_MS = 2_000;
 const RELEVANT_SHARE = 1 / 16;
 
 /**
- * Moves a request that continues without its connection in the order: before all connections, or
- * behind the other connections of its client.
+ * When a request whose client has left is evicted: before all connections, or after the other
+ * connections of its client.
  */
 export type EvictionRank = 'first' | 'last-of-client';
 

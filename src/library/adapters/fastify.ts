@@ -37,7 +37,7 @@ export function fastifyAdapter(context: AdapterContext): Adapters['fastify'] {
       if (limiter.usesAddressOfFramework) warnIfAllProxiesAreTrusted(request);
 
       limiter
-        .run(request, nodeExchange(request.raw, reply.raw, canBeParsed))
+        .run(request, nodeExchange(request.raw, reply.raw, isComplete))
         .then(async (denial) => {
           if (denial === undefined) return done();
           if (denial === CLIENT_LEFT) return endUnanswered(reply.raw);
@@ -59,7 +59,7 @@ export function fastifyAdapter(context: AdapterContext): Adapters['fastify'] {
  * a body that nobody has read by then, as during an asynchronous hook. If a parser begins to read
  * afterwards, it waits forever, and the handler never runs. Without a parser, the handler does run.
  */
-function canBeParsed(request: IncomingMessage): boolean {
+function isComplete(request: IncomingMessage): boolean {
   const isDiscarded = request.destroyed && !request.readableEnded;
   const isParserStuck = isDiscarded && request.listenerCount('data') > 0;
   return request.complete && !isParserStuck;

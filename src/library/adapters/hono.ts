@@ -41,7 +41,7 @@ export function honoAdapter(context: AdapterContext): Adapters['hono'] {
       let hasResponded = false;
       const exchange = nodeExchange(env.incoming, outgoing);
       exchange.watchHandler = () => ({
-        hasWholeRequest: () => env.incoming.complete,
+        isComplete: () => env.incoming.complete,
         status: () => (hasResponded ? honoContext.res.status : undefined),
       });
 

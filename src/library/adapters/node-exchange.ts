@@ -21,12 +21,12 @@ interface NodeRequest extends IncomingMessage {
 /**
  * Describes a request of `node:http` and its future response.
  *
- * @param isWhole returns whether the handler gets the whole body, although its client has left
+ * @param isComplete implements {@link HandlerWatch.isComplete} for the framework
  */
 export function nodeExchange(
   request: NodeRequest,
   response: ServerResponse,
-  isWhole: (request: IncomingMessage) => boolean = isComplete,
+  isComplete = ({ complete }: IncomingMessage): boolean => complete,
 ): AdaptedExchange {
   const { method = '', url = '', originalUrl = url } = request;
   const statusIfSent = () => (response.headersSent ? response.statusCode : undefined);
@@ -43,7 +43,7 @@ export function nodeExchange(
       // Over HTTP/2, a response whose stream is closed ignores what the handler writes. Express and
       // Fastify give an upgrade only to the handlers of WebSockets, which write no response.
       if (request.httpVersionMajor === 2 || request.upgrade) return undefined;
-      return { hasWholeRequest: () => isWhole(request), status: watchStatus(response) };
+      return { isComplete: () => isComplete(request), status: watchStatus(response) };
     },
     departure() {
       const controller = new AbortController();
@@ -64,10 +64,6 @@ export function nodeExchange(
       else response.setHeader(name, value);
     },
   };
-}
-
-function isComplete({ complete }: IncomingMessage): boolean {
-  return complete;
 }
 
 /** Ends the response of a client that has left a queue, because earlier limiters wait for that. */

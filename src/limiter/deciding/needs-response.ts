@@ -11,13 +11,17 @@
  * - A gRPC call. Its server stops when the call is canceled, and a stream may have no header until
  *   its first event.
  *
- * An attacker can trigger both with a POST, so the documentation names them. Before you add another
- * exception, ask who can trigger it. Neither concerns the usage of an LLM (`Meter.awaitsUsage`).
+ * An attacker can trigger both exceptions, so the documentation names them. Before you add another
+ * exception, ask who can trigger it.
+ *
+ * The rule only covers the wait for the response header. `Meter.awaitsUsage` tells whether the body
+ * of an LLM's response is needed. The wait also ends if memory is full, and it cannot begin if an
+ * adapter of the library is unable to watch its handler.
  */
 import type { Passed } from './request-decision.ts';
 import type { SenderDemand } from './sender.ts';
 
-/** A request that has been sent to the application, and whose client has left before the response. */
+/** A request that the application has received, and whose client has left before the response. */
 export interface UnansweredRequest {
   readonly method: string;
   /** Whether the application gets the whole body. It is also true if there is no body. */
@@ -34,7 +38,7 @@ export function outlivesClient(decision: Passed, request: UnansweredRequest): bo
   return !isUnfinishedUpload && !isGrpcCall && needsResponse(decision);
 }
 
-/** Applications begin to work on a GET or HEAD without the body that it announces. */
+/** Returns whether an application may wait for the body. It ignores the body of a GET or HEAD. */
 export function mayUpload(method: string): boolean {
   return method !== 'GET' && method !== 'HEAD';
 }

@@ -4,8 +4,8 @@
  * Most applications keep working when their connection closes. If a request ended with its client,
  * clients that give up after 1 s of 4 s of work would get 16 requests past a `concurrency` limit of
  * 4, and a limit would never learn the status or the cost. So the call goes on until the response
- * header, by the rule in `limiter/deciding/needs-response.ts`. It is not half-closed, because Go's
- * server would answer with a 200.
+ * header, by the rule in `limiter/deciding/needs-response.ts`. The connection is not half-closed,
+ * because Go's server would answer with a 200.
  *
  * LLM APIs report the usage at the end of a response, and it includes tokens that never pass the
  * proxy, such as hidden reasoning. Such a call goes on until its usage is known.
@@ -22,7 +22,7 @@ import type { UpstreamCall, UpstreamFailure, UpstreamHandler } from '../../http/
 import type { Meter } from '../../limiter/deciding/request-decision.ts';
 import type { EvictionRank } from '../../overload/eviction-order.ts';
 import type { Downstream } from '../downstream.ts';
-import { isBrokenOff, isCanceled } from '../upstreams/failure-causes.ts';
+import { isBrokenOff, isCanceledByDeadline } from '../upstreams/failure-causes.ts';
 
 /** What all abandoned calls of a gateway share. */
 export interface AbandonedCallContext {
@@ -52,8 +52,8 @@ export class AbandonedCall implements UpstreamHandler, Guard {
   #onOver: (() => void) | undefined = undefined;
   /** Whether the meter has seen the response header. */
   #hasHeader: boolean;
-  /** Whether the server has refused the request unseen, so that its units are refunded. */
-  wasRefused = false;
+  /** Whether the server has rejected the request unseen, so that its units are refunded. */
+  wasRejected = false;
 
   /** Prepares the wait, which `start` begins. `hasHeader` tells whether the response has begun. */
   constructor(
@@ -71,7 +71,7 @@ export class AbandonedCall implements UpstreamHandler, Guard {
     this.isForHeader = meter?.awaitsUsage !== true;
   }
 
-  /** No client misses a wait for the header, whereas invoices depend on a wait for the usage. */
+  /** Ending a wait for the header harms no client, whereas invoices depend on the usage. */
   get evictionRank(): EvictionRank {
     return this.isForHeader ? 'first' : 'last-of-client';
   }
@@ -161,12 +161,12 @@ export class AbandonedCall implements UpstreamHandler, Guard {
     this.end();
   }
 
-  /** Ends the wait. The request is charged as if its client had stayed. */
+  /** Ends the wait. A call that the server breaks off before its header is charged as a 502. */
   onFailure(failure: UpstreamFailure): void {
-    const hasFailed =
-      isBrokenOff(failure) && !isCanceled(failure, this.#downstream.received.head.raw);
-    if (hasFailed && !this.#hasHeader) this.#beginResponse(BAD_GATEWAY, []);
-    this.wasRefused = failure.kind === 'rejected';
+    const isBadGateway =
+      isBrokenOff(failure) && !isCanceledByDeadline(failure, this.#downstream.received.head.raw);
+    if (isBadGateway && !this.#hasHeader) this.#beginResponse(BAD_GATEWAY, []);
+    this.wasRejected = failure.kind === 'rejected';
     this.end();
   }
 

@@ -152,7 +152,8 @@ export class RequestBody implements BodyConsumer {
     if (this.#collectBytes === 0) {
       const { requestHeaders, limits } = this.route;
       const removed = [...(requestHeaders?.names ?? []), ...(limits.credentials?.headers ?? [])];
-      // Trailers that are too large for the server end the call, which only an upload may do early.
+      // Trailers that are too large for the server cancel the call. A GET could use them to release
+      // its permit while the application still works, so its trailers are dropped.
       const hasTrailers = trailers.length > 0 && mayUpload(this.#request.method);
       this.#call?.end(hasTrailers ? forwardableTrailers(trailers, removed) : []);
     } else if (this.#chunks !== undefined) {
