@@ -33,14 +33,10 @@ export interface UnansweredRequest {
 /** Returns whether a request keeps its permits and its cost until its response begins. */
 export function outlivesClient(decision: Passed, request: UnansweredRequest): boolean {
   const { method, isComplete, looksLikeGrpc } = request;
-  const isUnfinishedUpload = !isComplete && mayUpload(method);
+  // Applications begin to work on a GET or HEAD without waiting for its body.
+  const isUnfinishedUpload = !isComplete && method !== 'GET' && method !== 'HEAD';
   const isGrpcCall = looksLikeGrpc && method === 'POST';
   return !isUnfinishedUpload && !isGrpcCall && needsResponse(decision);
-}
-
-/** Returns whether an application may wait for the body. It ignores the body of a GET or HEAD. */
-export function mayUpload(method: string): boolean {
-  return method !== 'GET' && method !== 'HEAD';
 }
 
 /** Returns whether an enforced limit needs the response header, even if the client does not. */

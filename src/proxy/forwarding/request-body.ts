@@ -7,7 +7,6 @@ import { forwardableTrailers } from '../../http/http-syntax.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 import { BUFFER_OBJECT_BYTES, ownConcat } from '../../http/read-buffer.ts';
 import type { UpstreamCall } from '../../http/upstream-client.ts';
-import { mayUpload } from '../../limiter/deciding/needs-response.ts';
 import type { Route } from '../router.ts';
 
 /**
@@ -18,6 +17,8 @@ const JOINED_CHUNKS = 128;
 
 /** Follows the arrival of a request body. */
 export interface BodyReader {
+  /** Whether a streamed body ends without its trailers. */
+  readonly dropsTrailers?: boolean;
   /** A part of the body, or its end, has arrived. */
   bodyMoved(): void;
   /** The body that was being collected is complete. */
@@ -152,9 +153,7 @@ export class RequestBody implements BodyConsumer {
     if (this.#collectBytes === 0) {
       const { requestHeaders, limits } = this.route;
       const removed = [...(requestHeaders?.names ?? []), ...(limits.credentials?.headers ?? [])];
-      // Trailers that are too large for the server cancel the call. A GET could use them to release
-      // its permit while the application still works, so its trailers are dropped.
-      const hasTrailers = trailers.length > 0 && mayUpload(this.#request.method);
+      const hasTrailers = trailers.length > 0 && this.#reader?.dropsTrailers !== true;
       this.#call?.end(hasTrailers ? forwardableTrailers(trailers, removed) : []);
     } else if (this.#chunks !== undefined) {
       const [only] = this.#chunks;

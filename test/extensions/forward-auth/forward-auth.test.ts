@@ -116,6 +116,8 @@ describe('deciding for another proxy', () => {
       'RateLimit, Retry-After',
       'Vary',
       'Origin',
+      'Cache-Control',
+      'no-store',
     ]);
   });
 
