@@ -9,7 +9,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
-import { createGzip, constants as zlib } from 'node:zlib';
+import { createGzip, gzipSync, constants as zlib } from 'node:zlib';
 import OpenAI, { APIUserAbortError } from 'openai';
 import type { Clock } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
@@ -255,6 +255,21 @@ for (const http2 of [false, true]) {
     });
   });
 }
+
+it('charges the usage of a compressed response after its permit has been released', async (t) => {
+  const parallel = { key: 'global', algorithm: 'concurrency', max: 2 };
+  const setup = await start(t, { limits: { parallel } });
+  const answer = setup.openai.chat.completions.create(CALL);
+  const { response } = await setup.nextCall();
+  response.writeHead(200, { ...JSON_TYPE, 'content-encoding': 'gzip' });
+  response.end(gzipSync(JSON.stringify({ choices: [], usage: USAGE })));
+  await answer;
+
+  await eventually('the call is billed', () => logLines(setup.app).some(unitsIn));
+  const reply = await setup.admin('/v1/limits/tokens/keys/global');
+  const { counters } = reply.json() as { counters: { remaining: number }[] };
+  assert.equal(counters[0]?.remaining, QUOTA - USAGE.total_tokens);
+});
 
 describe('a client that leaves', () => {
   it('is charged after it resets its connection', async (t) => {
