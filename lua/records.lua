@@ -3,7 +3,8 @@ Writes records, and then reads a page of records. Each ID keeps the record with 
 and of equal versions the record with the highest fingerprint. Several IDs can have the same
 version, because instances also write back what they have received from peers.
 
-KEYS[1]  sorted set of IDs by version. The score of one more member is the digest of all records.
+KEYS[1]  sorted set of IDs by version. The scores of two more members are the digest of all records,
+         and the number of records that repairs have changed.
 KEYS[2]  sorted set of records by version; each member is `<id> <value>`
 
 ARGV[1]  the version of the record at the cursor, or 0
@@ -22,6 +23,8 @@ Reply    the digest
          the time of the server
          1 if Redis has neither that version of the canary nor a newer version, or else 0
          the number of writes that have changed a record
+         the number of records that repairs have written back or removed so far
+         the IDs of the new versions that were skipped, each followed by a space
          then for up to PAGE_SIZE records, in the order of KEYS[2]: `<id> <value>`, version
 ]]
 --- @include "server_time"
@@ -41,6 +44,8 @@ local DIGEST_MODULUS = 281474976710656
 
 -- The sum of all fingerprints. Instances compare it to notice differences.
 local DIGEST_MEMBER = 'fingerprints'
+-- While this number grows, an instance is repairing the records, and the others wait for it.
+local REPAIRED_MEMBER = 'repaired'
 
 local ids_key = KEYS[1]
 local records_key = KEYS[2]
@@ -228,19 +233,34 @@ end
 
 load_digest()
 local has_lost = (score_of(canary_id) or 0) < canary_version
+local repaired_before = score_of(REPAIRED_MEMBER) or 0
 
 local changes = 0
+local repaired = repaired_before
+local skipped = ''
 for at = FIRST_WRITE, #ARGV, ARGUMENTS_PER_WRITE do
+  local id = ARGV[at]
   local version = tonumber(ARGV[at + 1])
-  if version == ASSIGN_VERSION then
+  local is_repair = version ~= ASSIGN_VERSION
+  if not is_repair then
     version = next_version()
   end
-  if write_record(ARGV[at], version, ARGV[at + 2], tonumber(ARGV[at + 3])) then
+
+  if write_record(id, version, ARGV[at + 2], tonumber(ARGV[at + 3])) then
     changes = changes + 1
+    if is_repair then
+      repaired = repaired + 1
+    end
+  elseif not is_repair then
+    skipped = skipped .. id .. ' '
   end
 end
 if #ARGV >= FIRST_WRITE then
   store_digest()
 end
+if repaired > repaired_before then
+  redis.call('ZADD', ids_key, repaired, REPAIRED_MEMBER)
+end
 
-return { digest, server_time(), has_lost and 1 or 0, changes, unpack(read_page()) }
+local lost = has_lost and 1 or 0
+return { digest, server_time(), lost, changes, repaired, skipped, unpack(read_page()) }

@@ -1,4 +1,5 @@
 /** What all routes for records share: their schemas and options, and the steps after a change. */
+import type { FastifyRequest } from 'fastify';
 import type { Static, TObject } from 'typebox';
 import { Type } from 'typebox';
 import { yieldingPages } from '../base/pages.ts';
@@ -84,6 +85,14 @@ export async function catchUpIf(wouldFail: () => boolean, { records }: AdminDeps
 
   const isUpToDate = await records.catchUp();
   if (!isUpToDate && wouldFail()) throw outdatedRecords();
+}
+
+/**
+ * Returns a function that tells whether the caller has disconnected. Such a caller regards its
+ * change as failed, and may already have made another change elsewhere.
+ */
+export function abandonmentOf({ socket }: Pick<FastifyRequest, 'socket'>): () => boolean {
+  return () => socket.destroyed;
 }
 
 /**

@@ -21,6 +21,7 @@ import { refuseLabelAsKey } from '../label-checks.ts';
 import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
 import {
+  abandonmentOf,
   Customer,
   catchUpIf,
   closed,
@@ -93,7 +94,8 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
     response: { ...responsesOf(Registered), ...problems(409) },
   });
 
-  app.post('/v1/customers', options, async ({ body, by }) => {
+  app.post('/v1/customers', options, async (request) => {
+    const { body, by } = request;
     requireRecords(deps);
     const { key: written, source: sourceName, ...value } = body;
     const key = written.trim();
@@ -102,12 +104,12 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
     checkNewFields(client, value, deps);
     await catchUpIf(() => isRegistered(client, deps), deps);
 
-    const update = deps.records.updateCustomer(client, (current) => {
+    const register = (current: Static<typeof Customer> | undefined) => {
       if (current !== undefined) throw alreadyRegistered(client);
       if (sourceName === undefined) refuseLabelAsKey(key, source, deps);
       return value;
-    });
-    await orUnavailable(update);
+    };
+    await orUnavailable(deps.records.updateCustomer(client, register, abandonmentOf(request)));
     const warnings = customerWarnings(client, undefined, value, deps);
     const outcome = await logAndSave(deps, by, [{ kind: 'customer', client, value }], warnings);
     return { client, ...value, ...outcome };
@@ -152,17 +154,19 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
     body: Patch,
   });
 
-  app.patch('/v1/customers/:client', options, async ({ params, body, by }) => {
+  app.patch('/v1/customers/:client', options, async (request) => {
+    const { params, body, by } = request;
     requireRecords(deps);
     const { client } = idOfClient('customer', params.client, undefined, deps);
     // The other fields are not checked, so a plan that no limit has anymore prevents no change.
     checkNewFields(client, withoutNulls(body), deps);
     await catchUpIf(() => !isRegistered(client, deps), deps);
 
-    const update = deps.records.updateCustomer(client, (current) => {
+    const patch = (current: Static<typeof Customer> | undefined) => {
       if (current !== undefined) return withoutNulls({ ...current, ...body });
       throw new ProblemError({ status: 404, detail: 'there is no such customer' });
-    });
+    };
+    const update = deps.records.updateCustomer(client, patch, abandonmentOf(request));
     const { before, after } = await orUnavailable(update);
     const change = { kind: 'customer', client, value: after } as const;
     const warnings = customerWarnings(client, before, after, deps);

@@ -1,5 +1,6 @@
 /** The contract of the stores through which instances share records, and its simplest store. */
 import type { Clock } from '../../base/clock.ts';
+import { StoreError } from '../../base/errors.ts';
 import type { StoredChange } from './record-format.ts';
 import { RecordReplica } from './record-replica.ts';
 
@@ -9,11 +10,13 @@ export interface RecordStore {
   readonly replica: RecordReplica;
   /**
    * Resolves when the changes are stored and are in the replica. If the store has a newer version
-   * than the one that a change is based on, it skips that change.
+   * than the one that a change is based on, it skips that change. A change that has failed may still
+   * take effect, but it does not replace a later change.
    *
+   * @param isAbandoned returns whether the caller has given up, and so regards the change as failed
    * @throws StoreError if the store is unavailable
    */
-  put(changes: readonly StoredChange[]): Promise<void>;
+  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void>;
   /**
    * Fetches the changes of other instances. Rejects if the store is unavailable. Callers do not
    * have to wait for the previous sync, because the store keeps its transfers from overlapping.
@@ -30,6 +33,11 @@ export interface RecordStore {
   needsSync?(): boolean;
   /** Calls `listener` when the store has heard that the replica may be outdated. */
   onOutdated?(listener: () => void): void;
+}
+
+/** Creates the error of an abandoned change whose record has been changed since. */
+export function overtakenError(): StoreError {
+  return new StoreError('SLUICE_STORE_TIMEOUT', 'the caller has left, and the record has changed');
 }
 
 /** The store of a single instance, and of a worker, whose supervisor sends it all changes. */

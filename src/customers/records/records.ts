@@ -26,7 +26,7 @@ import { formatRecordId, parseRecordId } from './record-format.ts';
 import type { RecordReplica } from './record-replica.ts';
 import { hasExpired, isObsolete, RECORDS_PER_ITERATION } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
-import { MemoryRecordStore } from './record-store.ts';
+import { MemoryRecordStore, overtakenError } from './record-store.ts';
 import { TeamIndex } from './team-index.ts';
 
 const SYNC_EVERY_MS = 500;
@@ -180,9 +180,10 @@ export class Records {
   /**
    * Sets or deletes records. Resolves when the changes are stored and apply on this instance.
    *
+   * @param isAbandoned see {@link RecordStore.put}
    * @throws StoreError if the store is unavailable
    */
-  put(changes: readonly RecordChange[]): Promise<void> {
+  put(changes: readonly RecordChange[], isAbandoned?: () => boolean): Promise<void> {
     const stored = changes.map((change) => {
       const storedId = formatRecordId(change);
       // Instances drop a value that expired long ago, and one that has missed the change would then
@@ -190,7 +191,7 @@ export class Records {
       const isDeletion = isObsolete(change.value, this.#clock.now()) && this.replica.has(storedId);
       return { storedId, value: isDeletion ? null : change.value };
     });
-    return this.#store.put(stored);
+    return this.#store.put(stored, isAbandoned);
   }
 
   /**
@@ -200,11 +201,13 @@ export class Records {
    * succeeds, but loses to the deletion when that arrives.
    *
    * @param compute returns a record that has not expired, or throws to change nothing
+   * @param isAbandoned see {@link RecordStore.put}
    * @throws StoreError if the store is unavailable
    */
   async updateCustomer(
     client: string,
     compute: (current: Customer | undefined) => Customer,
+    isAbandoned?: () => boolean,
   ): Promise<{ readonly before: Customer | undefined; readonly after: Customer }> {
     const storedId = formatRecordId({ kind: 'customer', client });
     for (;;) {
@@ -221,6 +224,7 @@ export class Records {
         // This happens after a loss of data, until the repair of this instance has read it.
         throw new StoreError('SLUICE_STORE_REPLY', 'its records are being restored, so try again');
       }
+      if (isAbandoned?.()) throw overtakenError();
     }
   }
 

@@ -54,8 +54,8 @@ export class RedisRecordStore implements RecordStore {
   #repairNotBefore = NEVER;
   /** Whether the next repair follows a loss of records that this instance has. */
   #hasSeenLoss = false;
-  /** By how much the digests differed at the previous sync. */
-  #difference = 0;
+  /** How many records the fleet had repaired in Redis at the previous sync. */
+  #repairedCount = 0;
 
   constructor(options: RedisRecordStoreOptions) {
     this.#options = options;
@@ -63,8 +63,8 @@ export class RedisRecordStore implements RecordStore {
     this.replica = this.#redis.replica;
   }
 
-  put(changes: readonly StoredChange[]): Promise<void> {
-    return this.#redis.put(changes);
+  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
+    return this.#redis.put(changes, isAbandoned);
   }
 
   catchUp(): Promise<void> {
@@ -102,16 +102,17 @@ export class RedisRecordStore implements RecordStore {
   }
 
   /**
-   * While another instance writes records back, the difference keeps changing. A repair that starts
-   * meanwhile would miss the records that arrive behind it, so it is postponed. The exception is a
-   * loss that this instance has seen, because the other instance may not know a lost deletion.
+   * A repair that starts while another instance writes records back would miss the records that
+   * arrive behind it, so it is postponed. The exception is a loss that this instance has seen,
+   * because the other instance may not know a lost deletion. Ordinary changes postpone nothing,
+   * because they may never end.
    */
   #scheduleRepair(): void {
     const { clock, random } = this.#options;
-    const isChanging = this.#redis.difference !== this.#difference;
-    this.#difference = this.#redis.difference;
+    const isOtherRepairing = this.#redis.repairedCount !== this.#repairedCount;
+    this.#repairedCount = this.#redis.repairedCount;
 
-    const isPostponed = isChanging && this.#repair === undefined && !this.#hasSeenLoss;
+    const isPostponed = isOtherRepairing && this.#repair === undefined && !this.#hasSeenLoss;
     if (this.#repairNotBefore === NEVER || isPostponed) {
       this.#repairNotBefore = clock.monotonic() + random.next() * this.#repairWithinMs();
     }

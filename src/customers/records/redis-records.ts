@@ -5,8 +5,8 @@ import type { ScriptRunner } from '../../redis/lua-script.ts';
 import { loadScript } from '../../redis/lua-script.ts';
 import type { RedisKeys } from '../../redis/redis-keys.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
-import { addToDigest } from './record-order.ts';
 import { RecordReplica } from './record-replica.ts';
+import { overtakenError } from './record-store.ts';
 
 /** What {@link RedisRecords} depends on. */
 export interface RedisRecordsOptions {
@@ -37,6 +37,8 @@ type Write = readonly [storedId: string, version: number, json: string, basedOn:
 interface Reply {
   /** The number of writes that have changed a record in Redis. */
   readonly writtenCount: number;
+  /** The IDs of the changes that Redis has skipped, because it has a newer version. */
+  readonly skippedIds: readonly string[];
   readonly records: readonly RecordVersion[];
   readonly mergedCount: number;
   /** The places of the oldest and of the newest record in `records`. */
@@ -82,6 +84,7 @@ export class RedisRecords {
   /** The digest and the time of Redis in its latest reply. */
   #redisDigest = 0;
   #redisTime = 0;
+  #repairedCount = 0;
 
   constructor(options: RedisRecordsOptions) {
     this.#options = options;
@@ -95,9 +98,9 @@ export class RedisRecords {
     return this.#redisDigest === this.replica.digest;
   }
 
-  /** By how much the digests differ. An ordinary change of a record alters both digests equally. */
-  get difference(): number {
-    return addToDigest(this.#redisDigest, -this.replica.digest);
+  /** The number of records that any instance has written back or removed, by the latest reply. */
+  get repairedCount(): number {
+    return this.#repairedCount;
   }
 
   /** The place of the newest record that this process has read. */
@@ -112,7 +115,7 @@ export class RedisRecords {
 
   /** Reads all records after {@link lastRead}. */
   async readNewer(): Promise<void> {
-    await this.#exchange([]);
+    await this.#exchange(noWrites);
   }
 
   /** Reads the page that ends at `cursor`, including the record at the cursor. */
@@ -123,14 +126,61 @@ export class RedisRecords {
     return { records, mergedCount, next: records.length < READ_PAGE ? undefined : first };
   }
 
-  /** Stores changes with new versions. Resolves when the replica has them. */
-  async put(changes: readonly StoredChange[]): Promise<void> {
-    for (const page of pagesOf(changes, WRITE_PAGE)) await this.#exchange(page.map(writeOfChange));
+  /**
+   * Stores changes with new versions. Resolves when the replica has them.
+   *
+   * TCP can deliver a call long after it has timed out, and it must not undo a later change then.
+   * A deadline would need the clock of Redis, which jumps in a failover. Instead, a write only
+   * replaces versions up to the newest version that this process has read, because all later
+   * changes get higher versions. If the write is skipped, and its caller still waits, the other
+   * change was not later but concurrent, so the write is sent again.
+   *
+   * @param isAbandoned returns whether the caller has given up. From then on, a write only replaces
+   *   what the process had read before this call
+   */
+  async put(changes: readonly StoredChange[], isAbandoned = () => false): Promise<void> {
+    const [newestAtStart] = this.#lastRead;
+    // Of several changes of one record, the last one applies.
+    const latest = new Map(changes.map((change) => [change.storedId, change]));
+
+    for (const page of pagesOf([...latest.values()], WRITE_PAGE)) {
+      await this.#putPage(page, newestAtStart, isAbandoned);
+    }
+  }
+
+  async #putPage(
+    page: readonly StoredChange[],
+    newestAtStart: number,
+    isAbandoned: () => boolean,
+  ): Promise<void> {
+    let unstored = page;
+    let firstSkippedAt: number | undefined;
+    let toleranceMs = 0;
+    const writes = (): Write[] => {
+      const [newest] = this.#lastRead;
+      const replacesUpTo = isAbandoned() ? newestAtStart : newest + toleranceMs;
+      return unstored.map((change) => writeOfChange(change, replacesUpTo));
+    };
+
+    for (;;) {
+      const { skippedIds } = await this.#exchange(writes);
+      // A change with a version of its own to replace has to be computed again by its caller.
+      unstored = unstored.filter(
+        ({ storedId, basedOn }) => basedOn === undefined && skippedIds.includes(storedId),
+      );
+      if (unstored.length === 0) return;
+      if (isAbandoned()) throw overtakenError();
+
+      // Another instance may change the record during every round trip. From the third call on, the
+      // write therefore also replaces the changes of the next few round trips.
+      firstSkippedAt ??= this.#redisTime;
+      toleranceMs = Math.max(0, this.#redisTime - firstSkippedAt);
+    }
   }
 
   /** Writes one page of records with their versions. Resolves with how many Redis has lacked. */
   async writeBack(records: readonly RecordVersion[]): Promise<number> {
-    const writtenCount = await this.#exchange(records.map(writeOfVersion));
+    const { writtenCount } = await this.#exchange(() => records.map(writeOfVersion));
     // Otherwise, the last record may have been in Redis for a long time.
     if (writtenCount === records.length) this.#canary = records.at(-1) ?? this.#canary;
     return writtenCount;
@@ -139,7 +189,7 @@ export class RedisRecords {
   /** Removes one page of obsolete records from Redis. Resolves with how many Redis still had. */
   async removeObsoletePage(): Promise<number> {
     const page = this.#obsolete.values().take(WRITE_PAGE).toArray();
-    const writtenCount = await this.#exchange(page.map(writeOfRemoval));
+    const { writtenCount } = await this.#exchange(() => page.map(writeOfRemoval));
     for (const [storedId] of page) this.#obsolete.delete(storedId);
 
     // Another instance has removed these records, or Redis has lost them. Sending the other pages
@@ -148,14 +198,18 @@ export class RedisRecords {
     return writtenCount;
   }
 
-  /** Writes one page, and reads all newer records. Resolves with the number of changes in Redis. */
-  async #exchange(writes: readonly Write[]): Promise<number> {
-    const call = (page: readonly Write[]) => this.#inTurn(() => this.#writeAndReadNewer(page));
+  /**
+   * Writes one page, and reads all newer records. Resolves with the reply to the writes.
+   *
+   * @param writes is called when the previous calls have ended, so it knows what they have read
+   */
+  async #exchange(writes: () => readonly Write[]): Promise<Reply> {
+    const call = (page: typeof writes) => this.#inTurn(() => this.#writeAndReadNewer(page()));
 
-    let reply = await call(writes);
-    const { writtenCount } = reply;
-    while (reply.records.length === READ_PAGE) reply = await call([]);
-    return writtenCount;
+    const written = await call(writes);
+    let reply = written;
+    while (reply.records.length === READ_PAGE) reply = await call(noWrites);
+    return written;
   }
 
   async #writeAndReadNewer(writes: readonly Write[]): Promise<Reply> {
@@ -180,10 +234,12 @@ export class RedisRecords {
     const [canaryId, canaryVersion] = this.#canary;
     const head = [...cursor, direction, replica.highestVersion, canaryId, canaryVersion];
     const args = [...head, ...writes.flat()];
-    const [digest, time, hasLost, writtenCount, ...page] = await this.#run(args);
+    const reply = await this.#run(args);
+    const [digest, time, hasLost, writtenCount, repairedCount, skippedIds, ...page] = reply;
 
     this.#redisDigest = Number(digest);
     this.#redisTime = Number(time);
+    this.#repairedCount = Number(repairedCount);
     const places = Array.from(pagesOf(page, 2), parseCursor);
     const records = places.map(parseRecord);
     const mergedCount = replica.merge(records).length;
@@ -200,6 +256,7 @@ export class RedisRecords {
     }
     return {
       writtenCount: Number(writtenCount),
+      skippedIds: skippedIds.match(/[^ ]+/g) ?? [],
       records,
       mergedCount,
       first: places[0],
@@ -208,8 +265,8 @@ export class RedisRecords {
   }
 
   /**
-   * Runs the script, and retries once, because one of many pages may time out. A repeated call only
-   * writes the same values again, whereas a repeated check of a limit would count twice.
+   * Runs the script, and retries once, because one of many pages may time out. Redis skips what the
+   * first call has written, whereas a repeated check of a limit would count twice.
    */
   async #run(args: readonly (string | number)[]): Promise<ScriptReply> {
     const { runner, keys } = this.#options;
@@ -218,8 +275,12 @@ export class RedisRecords {
   }
 }
 
-function writeOfChange({ storedId, value, basedOn = ANY_VERSION }: StoredChange): Write {
-  return [storedId, NEXT_VERSION, JSON.stringify(value), basedOn];
+function noWrites(): Write[] {
+  return [];
+}
+
+function writeOfChange({ storedId, value, basedOn }: StoredChange, replacesUpTo: number): Write {
+  return [storedId, NEXT_VERSION, JSON.stringify(value), basedOn ?? replacesUpTo];
 }
 
 function writeOfVersion([storedId, version, value]: RecordVersion): Write {
@@ -236,6 +297,8 @@ type ScriptReply = [
   time: number | string,
   hasLost: number | string,
   writtenCount: number | string,
+  repairedCount: number | string,
+  skippedIds: string,
   ...membersAndScores: string[],
 ];
 

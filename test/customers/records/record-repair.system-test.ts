@@ -1,6 +1,7 @@
 /** The work on records is bounded, even if a pass over them outlasts every interval. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { Timer } from '../../../src/base/clock.ts';
 import { DAY_MS } from '../../../src/base/units.ts';
 import type { RecordChange } from '../../../src/customers/records/record.ts';
 import type { Records } from '../../../src/customers/records/records.ts';
@@ -141,6 +142,48 @@ describe('after Redis has lost records, the fleet', () => {
     const ms = await fleet.runUntil('all instances have them', haveAll);
 
     assertAtMost(ms, 10_000, 'ms pass');
+  });
+});
+
+describe('while a job keeps changing customers', () => {
+  /** Lets an instance change another customer five times a second. */
+  function startJob(fleet: SlowRedisFleet, records: Records): Timer {
+    let changed = 0;
+    return fleet.clock.every(200, () => {
+      const client = String(CUSTOMERS - ++changed);
+      void records.put([{ kind: 'customer', client, value: { plan: 'pro' } }]);
+    });
+  }
+
+  it('an instance that starts beside an empty Redis reads its customers once', async () => {
+    await using fleet = await SlowRedisFleet.start(CUSTOMERS);
+    const records = await joinAll(fleet, 1);
+    await fleet.loseAll();
+    await fleet.finish(records.put([BLOCK]));
+    await fleet.runUntil('a repair writes', () => fleet.written > WRITE_PAGE);
+    const job = startJob(fleet, records);
+
+    const fresh = await fleet.join();
+    await fleet.runUntil('the new instance has all customers', () => fresh.size > CUSTOMERS);
+    job.cancel();
+    await fleet.runUntilQuiet();
+
+    await fleet.assertAgreement(CUSTOMERS + 1);
+    assertAtMost(fleet.read, 1.1 * CUSTOMERS, 'records are read');
+  });
+
+  it('an instance writes back the customers in its data file', async () => {
+    await using fleet = await SlowRedisFleet.start(0);
+    const records = await joinAll(fleet, 1);
+    const job = startJob(fleet, records);
+
+    const saved = Array.from({ length: CUSTOMERS }, (_, i) => [`c:${i}`, i + 1, {}] as const);
+    await fleet.join({ saved });
+    await fleet.runUntil('the other instance has them', () => records.size === CUSTOMERS);
+    job.cancel();
+    await fleet.runUntilQuiet();
+
+    await fleet.assertAgreement(CUSTOMERS);
   });
 });
 

@@ -24,6 +24,7 @@ import { systemClockWith } from '../../support/time/system-clock-with.ts';
 /** The time that each call takes. */
 export const CALL_MS = 100;
 
+const TIMEOUT_MS = 200;
 const STEP_MS = 20;
 const MAX_WAIT_MS = 300_000;
 const KEYS = redisKeys('team');
@@ -60,6 +61,9 @@ export class SlowRedisFleet implements AsyncDisposable {
   mostInFlight = 0;
   /** Decides whether the connection breaks after Redis has run a call. */
   losesReply: (call: CountedCall) => boolean = () => false;
+  /** Decides whether a call times out, and reaches Redis only in {@link deliverLateCalls}. */
+  isLate: (call: CountedCall) => boolean = () => false;
+  readonly #lateCalls: (() => Promise<unknown>)[] = [];
   readonly #redis: Redis;
   readonly #connection: RedisConnection;
   /** The calls that the real Redis is working on. No virtual time passes meanwhile. */
@@ -133,6 +137,12 @@ export class SlowRedisFleet implements AsyncDisposable {
         STORED_ID.test(String(arg)) && /^(\{|null$|$)/.test(String(args[at + 2]));
       const call = { instance, written: args.filter(isWritten), read: 0 };
       this.calls.push(call);
+      if (this.isLate(call)) {
+        this.#lateCalls.push(() => this.#connection.run(script, keys, args));
+        await sleep(this.clock, TIMEOUT_MS);
+        throw new StoreError('SLUICE_STORE_TIMEOUT', 'no reply');
+      }
+
       this.mostInFlight = Math.max(this.mostInFlight, ++inFlight);
 
       const executed = this.#connection.run(script, keys, args);
@@ -187,6 +197,12 @@ export class SlowRedisFleet implements AsyncDisposable {
       work = this.written + this.read;
       await this.runFor(6_000);
     } while (this.written + this.read > work);
+  }
+
+  /** Heals the network, which then delivers the calls that have timed out. */
+  async deliverLateCalls(): Promise<void> {
+    this.isLate = () => false;
+    for (const deliver of this.#lateCalls.splice(0)) await deliver();
   }
 
   /** Saves the records, and returns what makes Redis lose all later changes. */

@@ -40,6 +40,6 @@ export function serviceMsOf(script: string, keys: number, args: number): number 
 export function serviceMsOfReply(script: string, reply: unknown): number {
   if (script !== 'records' || !Array.isArray(reply)) return 0;
 
-  const [, , , changes, ...membersAndScores] = reply;
+  const [, , , changes, , , ...membersAndScores] = reply;
   return (changes * RECORD.stored + (membersAndScores.length / 2) * RECORD.returned) / 1_000;
 }

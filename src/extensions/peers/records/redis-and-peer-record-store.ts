@@ -28,8 +28,8 @@ export class RedisAndPeerRecordStore implements RecordStore {
     this.#peers = peers;
   }
 
-  put(changes: readonly StoredChange[]): Promise<void> {
-    return this.#redis.put(changes);
+  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
+    return this.#redis.put(changes, isAbandoned);
   }
 
   async sync(): Promise<void> {
