@@ -1,12 +1,19 @@
 /** Customers, overrides, and blocked and exempt clients through the admin API. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { StoreError } from '../../src/base/errors.ts';
 import { silentLogger } from '../../src/base/logger.ts';
+import type { RecordStore } from '../../src/customers/records/record-store.ts';
+import { MemoryRecordStore } from '../../src/customers/records/record-store.ts';
+import { Records } from '../../src/customers/records/records.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import type { Reply } from '../support/clients/http.ts';
+import { formatRequest } from '../support/clients/http.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import type { AdminOptions } from '../support/instances/admin-server.ts';
 import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 interface Api extends AsyncDisposable {
   send(
@@ -247,4 +254,34 @@ describe('admin.tokens', () => {
       { by: 'oncall' },
     ]);
   });
+});
+
+describe('the store learns that the caller of a change has given up', () => {
+  const CHANGES = [
+    ['PUT', '/v1/customers/known', {}],
+    ['DELETE', '/v1/customers/known', {}],
+    ['PUT', '/v1/customers', { customers: { known: {} } }],
+    ['PUT', '/v1/blocked/203.0.113.7', {}],
+  ] as const;
+
+  for (const [method, path, body] of CHANGES) {
+    it(`${method} ${path}`, async (t) => {
+      const store: RecordStore = new MemoryRecordStore(systemClock);
+      await using running = await startAdminOnly({ records: new Records(systemClock, store) });
+      const headers = { 'content-type': 'application/json' };
+      await running.call({ method: 'PUT', path: '/v1/customers/known', headers, body: '{}' });
+
+      const stored = Promise.withResolvers<void>();
+      const put = t.mock.method(store, 'put', () => stored.promise);
+      const client = await RawClient.open(t, running.port);
+      const options = { port: running.port, method, path, headers, body: JSON.stringify(body) };
+      client.send(String(formatRequest(options)));
+      const isAbandoned = await eventually('a write', () => put.mock.calls[0]?.arguments[1]);
+      assert.equal(isAbandoned(), false);
+
+      client.socket.destroy();
+      await eventually('the disconnect is noticed', isAbandoned);
+      stored.resolve();
+    });
+  }
 });
