@@ -193,10 +193,6 @@ export function checkLoad(history: History, played: PlayedHistory): readonly str
   const fault = history.events.find((event) => event.do !== 'request' && event.do !== 'block');
   assert(fault !== undefined, 'the history has a fault');
 
-  const { customers = 0 } = history;
-  if (played.instances.some(({ limiter }) => limiter.records.size < customers))
-    violations.push('an instance lacks customers after the fault');
-
   const fallbacks = played.requests.filter(isFallback);
   if (fallbacks.some(({ decidedAt }) => decidedAt < fault.at))
     violations.push('a healthy Redis cannot serve the load');

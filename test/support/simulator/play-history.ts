@@ -67,6 +67,9 @@ export interface PlayedAction {
 export interface PlayedBlock {
   readonly client: number;
   readonly reason: string | undefined;
+  readonly sentAt: number;
+  /** When the operator was told the result. It is infinite if the instance has crashed before. */
+  answeredAt: number;
   /** Whether the operator was told that the change is stored. */
   isConfirmed: boolean;
 }
@@ -84,6 +87,7 @@ export interface PlayedHistory {
   readonly resets: readonly PlayedAction[];
   readonly blocks: readonly PlayedBlock[];
   readonly usage: PlayedUsage | undefined;
+  readonly endedAt: number;
   /** The last process of each instance, with what it had in memory at the end. */
   readonly instances: readonly Instance[];
   /** The peers and leaders that each running instance saw at the end. */
@@ -241,6 +245,7 @@ class Player {
       resets: this.#resets,
       blocks: this.#blocks,
       usage: this.#usage,
+      endedAt: this.#now,
       instances: this.#instances,
       reports,
       configs: this.#configs,
@@ -553,16 +558,26 @@ class Player {
   }
 
   #block({ client, reason }: Extract<Disturbance, { do: 'block' }>, { limiter }: Instance): void {
-    const block: PlayedBlock = { client, reason, isConfirmed: false };
+    const block: PlayedBlock = {
+      client,
+      reason,
+      sentAt: this.#now,
+      answeredAt: NEVER,
+      isConfirmed: false,
+    };
     this.#blocks.push(block);
 
     const value = reason === undefined ? null : { reason };
+    const answer = (isConfirmed: boolean): void => {
+      block.answeredAt = this.#now;
+      block.isConfirmed = isConfirmed;
+    };
     const confirm = async (): Promise<void> => {
       const saveFailure = await limiter.saveRecords();
-      block.isConfirmed = saveFailure === undefined;
+      answer(saveFailure === undefined);
     };
     // Fails if Redis is unavailable.
-    limiter.records.put([{ ...recordOf(client), value }]).then(confirm, () => {});
+    limiter.records.put([{ ...recordOf(client), value }]).then(confirm, () => answer(false));
   }
 
   /** Reads the period in which the history began, and the current period. */

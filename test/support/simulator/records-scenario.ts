@@ -7,18 +7,20 @@ import type { Dice, DrawOptions } from './draw-history.ts';
 import { diceOf } from './draw-history.ts';
 import { DELAYS, drawFailure, isUnrestricted } from './draw-quota.ts';
 import type { Disturbance, History, HistoryEvent } from './history.ts';
-import type { PlayedHistory } from './play-history.ts';
+import type { PlayedBlock, PlayedHistory } from './play-history.ts';
 import { recordOf } from './play-history.ts';
 
 const START_MS = 1_000;
 const CLIENTS = 4;
-/** A change begins after the one before has ended, so that their order is certain. */
+/** Unless a failure holds it up, a change has ended when the next change begins. */
 const MIN_PAUSE_MS = 300;
 const MAX_PAUSE_MS = 2_000;
 /** Changes continue for up to this long after the failure. */
 const AFTERMATH_MS = 4_000;
 /** In this time, the instances write back what Redis has lost, one instance after another. */
-const CONVERGENCE_MS = 30_000;
+export const CONVERGENCE_MS = 30_000;
+/** A change reaches the other instances with their next heartbeat, and so within this time. */
+const PROPAGATION_MS = 2_000;
 const PEER_FAILURE_AT = 8_000;
 /** A failure ends before peers declare each other dead, or afterwards. */
 const PEER_FAILURES_MS = [500, 3_000, 20_000];
@@ -85,26 +87,56 @@ function withChanges(
 }
 
 /** Returns the violated guarantees, one sentence for each. */
-export function checkRecords(_history: History, played: PlayedHistory): readonly string[] {
+export function checkRecords(history: History, played: PlayedHistory): readonly string[] {
   const violations = [...played.problems];
-  for (const [client, changes] of Map.groupBy(played.blocks, (block) => block.client)) {
-    const reasons = new Set(
-      played.instances.map(({ limiter }) => {
-        return limiter.records.ofClient('block', recordOf(client).client)?.reason;
-      }),
-    );
-    const found = [...reasons].map((reason) => reason ?? 'none').join(' and ');
+  const { customers = 0 } = history;
+  for (const { name, limiter } of played.instances) {
+    const count = [...limiter.records.clientsWith('customer')].length;
+    if (count < customers) violations.push(`${name} has only ${count} of ${customers} customers`);
+  }
 
-    // A change that has failed may still have reached Redis or a peer, even after later changes.
-    const possible = new Set([
-      changes.findLast(({ isConfirmed }) => isConfirmed)?.reason,
-      ...changes.filter(({ isConfirmed }) => !isConfirmed).map(({ reason }) => reason),
-    ]);
-    if (reasons.size > 1) {
-      violations.push(`the instances disagree on the block of client ${client}: ${found}`);
-    } else if (![...reasons].every((reason) => possible.has(reason))) {
-      violations.push(`the last change of the block of client ${client} is lost: ${found}`);
-    }
+  for (const [client, changes] of Map.groupBy(played.blocks, (block) => block.client)) {
+    const isSpreading = changes.some(({ sentAt }) => sentAt > played.endedAt - PROPAGATION_MS);
+    if (!isSpreading) violations.push(...checkBlock(client, changes, played));
   }
   return violations;
+}
+
+/**
+ * Checks the block of a client at the end. Even a change that Redis has lost must hold, because the
+ * instance that has confirmed it is still running, and writes it back.
+ */
+function checkBlock(
+  client: number,
+  changes: readonly PlayedBlock[],
+  { instances }: PlayedHistory,
+): readonly string[] {
+  const { client: id } = recordOf(client);
+  const reasons = new Set(
+    instances.map(({ limiter }) => limiter.records.ofClient('block', id)?.reason),
+  );
+  const found = [...reasons].map((reason) => reason ?? 'none').join(' and ');
+  if (reasons.size > 1) {
+    return [`the instances disagree on the block of client ${client}: ${found}`];
+  }
+
+  const [reason] = reasons;
+  if (possibleReasonsOf(changes).includes(reason)) return [];
+  return [`the last confirmed change of the block of client ${client} is undone: ${found}`];
+}
+
+/**
+ * Returns the reasons that a block may have after these changes. A change that has failed may take
+ * effect, but only if no later change has succeeded. Of two successful changes that were in
+ * progress at the same time, either may win.
+ */
+function possibleReasonsOf(changes: readonly PlayedBlock[]): readonly (string | undefined)[] {
+  const lastConfirmed = changes.findLast(({ isConfirmed }) => isConfirmed);
+  if (lastConfirmed === undefined) return [undefined, ...changes.map(({ reason }) => reason)];
+
+  return changes
+    .filter(({ isConfirmed, sentAt, answeredAt }) => {
+      return (isConfirmed ? answeredAt : sentAt) >= lastConfirmed.sentAt;
+    })
+    .map(({ reason }) => reason);
 }
