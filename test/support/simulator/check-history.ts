@@ -93,6 +93,7 @@ const EFFECTS: Readonly<Record<Disturbance['do'], 'none' | 'unavailable' | 'loss
   'one-way partition': 'unavailable',
   pause: 'unavailable',
   partition: 'unavailable',
+  'late calls': 'unavailable',
   isolate: 'unavailable',
   'slow network': 'unavailable',
   'redis crashes': 'unavailable',

@@ -84,6 +84,11 @@ export type Disturbance = { readonly at: number } & (
   | { readonly do: 'crash' | 'stop' | 'pause'; readonly on: number; readonly ms: number }
   | { readonly do: 'set clock'; readonly on: number; readonly by: number }
   | { readonly do: 'partition'; readonly on: number; readonly node: number; readonly ms: number }
+  /**
+   * The calls on the current connection reach Redis only after `ms`, even if the instance has given
+   * up that connection by then. A new connection works.
+   */
+  | { readonly do: 'late calls'; readonly on: number; readonly node: number; readonly ms: number }
   /** The process is starved of CPU: it runs only for a moment after each `by` milliseconds. */
   | { readonly do: 'slow'; readonly on: number; readonly by: number; readonly ms: number }
   /** The machine neither responds nor refuses connections, and returns with a new process. */

@@ -413,6 +413,8 @@ class Player {
       case 'partition':
         instance?.links[event.node]?.cut();
         return () => instance?.links[event.node]?.heal();
+      case 'late calls':
+        return instance?.links[event.node]?.holdUpCalls();
       case 'slow':
         return instance && this.#slowDown(instance, event.by);
       case 'machine fails':

@@ -51,6 +51,8 @@ export class RedisLink {
   #earliest: [number, number] = [0, 0];
   /** Packets that TCP repeats after a network partition. */
   #held: (() => void)[] | undefined;
+  /** The calls that the network holds up, by the session of their connection. */
+  readonly #lateCalls = new Map<number, (() => void)[]>();
   readonly #pending = new Set<Settle>();
   #lastReplyAt = 0;
 
@@ -121,6 +123,13 @@ export class RedisLink {
   #toNode(arrived: () => void): void {
     this.#send(0, arrived);
   }
+  #sendCall(session: number, arrived: () => void): void {
+    this.#toNode(() => {
+      const lateCalls = this.#lateCalls.get(session);
+      if (lateCalls === undefined) arrived();
+      else lateCalls.push(arrived);
+    });
+  }
   #toInstance(arrived: () => void): void {
     this.#send(1, () => this.#options.clock.receive(arrived));
   }
@@ -159,7 +168,7 @@ export class RedisLink {
       };
       if (this.#pending.size === 0) this.#expectReply(session);
       this.#pending.add(settle);
-      this.#toNode(() =>
+      this.#sendCall(session, () =>
         node.receive(() => {
           // A connection from before a crash.
           if (life !== node.life) return;
@@ -203,6 +212,17 @@ export class RedisLink {
       else this.#lost(session, 'Socket timeout');
     };
     clock.after(limitMs, check);
+  }
+
+  /** Holds up the calls of the current connection, and returns what delivers them. */
+  holdUpCalls(): () => void {
+    const session = this.#session;
+    const lateCalls = this.#lateCalls.get(session) ?? [];
+    this.#lateCalls.set(session, lateCalls);
+    return () => {
+      this.#lateCalls.delete(session);
+      for (const arrived of lateCalls.splice(0)) arrived();
+    };
   }
 
   /** Starts a network partition. */

@@ -1,5 +1,6 @@
 /** The kinds of histories that each seed stands for, with their checks. */
 import { checkBans, drawBans } from './bans-scenario.ts';
+import { checkChangeStream, drawLateChanges, drawRepair } from './change-stream-scenario.ts';
 import { checkFailover } from './check-failover.ts';
 import { checkFleet } from './check-fleet.ts';
 import { checkHistory } from './check-history.ts';
@@ -42,6 +43,8 @@ export interface SeedsReport {
 export const SCENARIOS: readonly Scenario[] = [
   ...andSteadyClientAlone({ name: 'quotas', draw: drawQuota, check: checkQuota }),
   ...andSteadyClientAlone({ name: 'records', draw: drawRecords, check: checkRecords }),
+  { name: 'late-changes', draw: drawLateChanges, check: checkChangeStream },
+  { name: 'repairs', draw: drawRepair, check: checkChangeStream },
   ...andSteadyClientAlone({ name: 'rates', draw: drawHistory, check: checkHistory }),
   ...andSteadyClientAlone({ name: 'refunds', draw: drawRefunds, check: checkRefunds }),
   ...andSteadyClientAlone({ name: 'shares', draw: drawShares, check: checkShares }),
