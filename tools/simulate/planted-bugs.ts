@@ -264,6 +264,20 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     replacement: '',
   },
   {
+    name: 'late-change-wins',
+    effect: 'a change that has failed arrives late, and undoes a later change',
+    file: 'src/customers/records/redis-records.ts',
+    original: 'basedOn ?? replacesUpTo',
+    replacement: 'basedOn ?? ANY_VERSION',
+  },
+  {
+    name: 'changes-postpone-repair',
+    effect: 'a new instance gets no customers while a job changes records',
+    file: 'lua/records.lua',
+    original: 'if is_repair then',
+    replacement: 'if true then',
+  },
+  {
     name: 'unblock-ignored',
     effect: 'a block that was lifted still applies',
     file: 'src/customers/records/records.ts',
