@@ -54,6 +54,7 @@ USER 65532:65532
 # 9090 replaces the admin port, 9088, if /bin/ratelimit runs with USE_PROMETHEUS.
 EXPOSE 8080 8081 9088 9090 7946/tcp 7946/udp
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=10s --timeout=5s --start-period=10s --retries=3 CMD ["sluice", "healthcheck"]
+# The start period covers the warm-up and the default startupTimeout of 30 seconds.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 CMD ["sluice", "healthcheck"]
 ENTRYPOINT ["sluice"]
 CMD ["run", "--config", "/etc/sluice/sluice.yaml"]

@@ -30,6 +30,7 @@ export class IssuerKeys {
   readonly #keys: RemoteJWKSet;
   readonly #outages: OutageLog;
   readonly #unusableKeys: OutageLog;
+  readonly #firstLoad = Promise.withResolvers<void>();
   /** When the last download ended, in monotonic milliseconds. */
   #downloadedAt = Number.NEGATIVE_INFINITY;
   #download: Promise<void> | undefined;
@@ -65,6 +66,11 @@ export class IssuerKeys {
   /** Whether a download has ever succeeded. */
   get isLoaded(): boolean {
     return this.#keys.fresh;
+  }
+
+  /** Resolves when {@link isLoaded} becomes true. */
+  get loaded(): Promise<void> {
+    return this.#firstLoad.promise;
   }
 
   /** Why no download has succeeded yet. A later failure does no harm, because the keys stay. */
@@ -144,6 +150,7 @@ export class IssuerKeys {
     try {
       await this.#keys.reload();
       this.#outages.works();
+      this.#firstLoad.resolve();
     } catch (error) {
       // `fetch` reports the reason of a network error as its cause.
       const cause = error instanceof Error ? error.cause : undefined;

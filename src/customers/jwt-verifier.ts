@@ -103,7 +103,15 @@ export class JwtVerifier {
     await Promise.all(Array.from(this.#issuers.values(), ({ keys }) => keys.start()));
   }
 
-  /** Lists the issuers whose keys have never been loaded, each with the cause. */
+  /** Resolves once the keys of each issuer have been loaded. Never rejects. */
+  async allKeysLoaded(): Promise<void> {
+    await Promise.all(Array.from(this.#issuers.values(), ({ keys }) => keys.loaded));
+  }
+
+  /**
+   * Lists the issuers whose keys have never been loaded, each with the cause. The list is complete
+   * once {@link start} has resolved, because each first download has then succeeded or failed.
+   */
   issuersWithoutKeys(): { readonly issuer: string; readonly reason: string }[] {
     return [...this.#issuers].flatMap(([issuer, { keys }]) =>
       keys.failure === undefined ? [] : [{ issuer, reason: keys.failure }],

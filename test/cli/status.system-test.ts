@@ -76,7 +76,8 @@ describe('sluice status', () => {
 
   it('does not call Redis healthy if the instance has never reached it', async () => {
     const redis = { cluster: [`redis://127.0.0.1:${await freePort()}`] };
-    await using gateway = await startAsChildProcess({ config: { ...CONFIG, redis } });
+    const config = { ...CONFIG, redis, startupTimeout: 0 };
+    await using gateway = await startAsChildProcess({ config });
 
     const { code, stdout } = await status(gateway.adminPort, '--json');
     const { level, title, healthy } = JSON.parse(stdout);
@@ -235,7 +236,7 @@ describe('sluice status while limits are not enforced', { concurrency: true }, (
     issuer.works = false;
     const limits = { 'per-key': { key: 'jwt:sub', rate: '2/1h' } };
     await using gateway = await startAsChildProcess({
-      config: { ...CONFIG, workers: 2, jwt: issuer.jwt, limits },
+      config: { ...CONFIG, workers: 2, jwt: issuer.jwt, limits, startupTimeout: 0 },
     });
 
     const { code, stdout } = await statusWith(

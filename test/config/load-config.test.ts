@@ -41,8 +41,8 @@ test('the smallest file gets the defaults of the schema, in the units of the cod
   assert.deepEqual([headersTimeoutMs, maxHeaderBytes, maxBodyBytes], [10_000, 16_384, undefined]);
   assert.equal(maxConnectionsPerClient, 2_500, 'a quarter of maxConnections');
   assert.deepEqual(
-    [config.shutdownDelayMs, config.trustedProxies, config.redis],
-    [0, [], undefined],
+    [config.startupTimeoutMs, config.shutdownDelayMs, config.trustedProxies, config.redis],
+    [30_000, 0, [], undefined],
   );
   const upstream = config.upstreams.get('api');
   assert.deepEqual(upstream, {
@@ -266,8 +266,9 @@ test('a message stays on one line and has no escape sequences', () => {
   assert.deepEqual(errorsOf(`"a\\nb\\e[2J\\u202E": 1\n${SMALL}`), [
     'f:1:1: unknown key "a\\u000ab\\u001b[2J\\u202e" (valid keys here: listen, workers, tls, ' +
       'admin, forwardAuth, rateLimitService, trustedProxies, clientIpHeader, requestIdHeader, ' +
-      'geoip, ipv6Prefix, headers, server, shutdownDelay, shutdownTimeout, log, memory, data, ' +
-      'redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, limits)',
+      'geoip, ipv6Prefix, headers, server, startupTimeout, shutdownDelay, shutdownTimeout, ' +
+      'log, memory, data, redis, peers, etcd, tracing, jwt, customers, block, exempt, ' +
+      'upstreams, routes, limits)',
   ]);
   assert.match(
     errorsOf(`headers: "dr\\u2028ft\\e"\n${SMALL}`).join('|'),

@@ -19,7 +19,8 @@ import { PATIENCE } from '../support/time/patience.ts';
 
 const OPEN = [{ respond: {} }];
 const REQUIRED = [{ respond: {}, requireCustomer: true }];
-const CONFIG = { customers: 'header:x-api-key', routes: REQUIRED };
+// The rule for `requireCustomer` applies even without the wait of `startupTimeout`.
+const CONFIG = { customers: 'header:x-api-key', routes: REQUIRED, startupTimeout: 0 };
 const IN_OUTAGE = { ...CONFIG, redis: { url: 'redis://127.0.0.1:1' } };
 const CUSTOMER = '/v1/customers/header:x-api-key=abc';
 

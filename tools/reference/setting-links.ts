@@ -13,6 +13,7 @@ export const SETTING_LINKS: Readonly<Record<string, string>> = {
   block: 'docs/reference/rules.md#blocks-and-exemptions',
   customers: 'docs/guides/sell-an-api.md#1-accept-only-your-api-keys',
   headers: 'docs/reference/http.md#response-headers',
+  startupTimeout: 'docs/reference/processes.md#health-checks',
   shutdownDelay: 'docs/guides/run-in-production.md#rolling-restarts-with-zero-downtime',
   'log.denials': 'docs/reference/logs.md#floods-of-denials',
   'log.keys': 'docs/reference/keys.md#key-notation',

@@ -37,8 +37,9 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
         operationId: 'readyz',
         summary: 'Readiness probe: 503 with the reason while the instance starts or stops',
         description:
-          'An instance is not ready while it starts or drains. If a route has `requireCustomer`, ' +
-          'startup can include waiting for the customer records to load.',
+          'An instance is not ready while it starts or drains. A new instance waits up to ' +
+          '`startupTimeout` for its customers, blocks and the keys of JWT issuers. If a route ' +
+          'has `requireCustomer`, the wait for the customers has no timeout.',
         response: {
           200: Type.Object(
             { status: Type.Literal('ready') },

@@ -75,6 +75,7 @@ export class Records {
   /** The first syncs that have yet to succeed: of this process, and of a worker's supervisor. */
   readonly #firstSyncs = new Set<Promise<void>>();
   readonly #syncListeners: (() => void)[] = [];
+  #lastSyncFailure: string | undefined;
 
   constructor(clock: Clock, store: RecordStore = new MemoryRecordStore(clock)) {
     this.#clock = clock;
@@ -96,6 +97,11 @@ export class Records {
   /** Whether no sync has succeeded since the start, so that any record may be missing. */
   get awaitsFirstSync(): boolean {
     return this.#firstSyncs.size > 0;
+  }
+
+  /** The cause of the latest sync that has failed, or undefined if no sync has failed. */
+  get lastSyncFailure(): string | undefined {
+    return this.#lastSyncFailure;
   }
 
   /** Makes {@link awaitsFirstSync} true until `synced` resolves. */
@@ -126,19 +132,16 @@ export class Records {
     const synced = Promise.withResolvers<void>();
     this.expectSync(synced.promise);
 
-    let reason = 'no reply';
-    let hasFailed = false;
     // Failed syncs are not logged, because the checks of limits report an unreachable store.
     const sync = (): Promise<void> =>
       this.#store.sync().then(synced.resolve, (error: unknown) => {
         errors.reportIfBug('records', error);
-        reason = reasonOf(error);
-        hasFailed = true;
+        this.#lastSyncFailure = reasonOf(error);
       });
 
     const syncIfNeeded = (): void => {
       // A store whose records equal the replica asks for no sync, so the first one is retried here.
-      const isRetry = hasFailed && this.awaitsFirstSync;
+      const isRetry = this.#lastSyncFailure !== undefined && this.awaitsFirstSync;
       if (isRetry || this.#store.needsSync?.() !== false) void sync();
     };
 
@@ -149,8 +152,9 @@ export class Records {
     ];
     void sync();
 
-    await withDeadline(clock, START_WAIT_MS, synced.promise, () => new Error(reason)).catch(() =>
-      logger.warn({ reason, hint: NOT_RECEIVED_HINT }, NOT_RECEIVED),
+    const late = (): Error => new Error(this.#lastSyncFailure ?? 'no reply');
+    await withDeadline(clock, START_WAIT_MS, synced.promise, late).catch((error: unknown) =>
+      logger.warn({ reason: reasonOf(error), hint: NOT_RECEIVED_HINT }, NOT_RECEIVED),
     );
   }
 

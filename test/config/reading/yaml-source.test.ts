@@ -146,8 +146,8 @@ test('names of sections and comments are not changed', () => {
   assert.deepEqual(load('${K}: 1\n', { K: 'headers' }), [
     'f:1:1: unknown key "${K}" (valid keys here: listen, workers, tls, admin, forwardAuth, ' +
       'rateLimitService, trustedProxies, clientIpHeader, requestIdHeader, geoip, ipv6Prefix, ' +
-      'headers, server, shutdownDelay, shutdownTimeout, log, memory, data, redis, peers, etcd, ' +
-      'tracing, jwt, customers, block, exempt, upstreams, routes, limits)',
+      'headers, server, startupTimeout, shutdownDelay, shutdownTimeout, log, memory, data, ' +
+      'redis, peers, etcd, tracing, jwt, customers, block, exempt, upstreams, routes, limits)',
   ]);
 });
 

@@ -68,7 +68,7 @@ describe('the shards on the dashboard', () => {
     const [first, second, third] = cluster.nodes;
     assert(first && second && third);
     await first.kill9();
-    await using app = await startInProcess(configFor(cluster));
+    await using app = await startInProcess({ ...configFor(cluster), startupTimeout: 0 });
     await using opened = await openPage(browser, app.adminUrl);
     const { page } = opened;
 
@@ -137,7 +137,7 @@ describe('the shards on the dashboard', () => {
   it('says that customers get the default rate if it started without their shard', async () => {
     await using cluster = await startRedisCluster({ replicas: 0 });
     await (await shardOfRecords(cluster)).kill9();
-    await using app = await startInProcess(configFor(cluster));
+    await using app = await startInProcess({ ...configFor(cluster), startupTimeout: 0 });
     await using opened = await openPage(browser, app.adminUrl);
     const { page } = opened;
 

@@ -141,7 +141,7 @@ function partsOf(snapshot: SnapshotData): readonly Part[] {
 }
 
 function readinessPart({ ready, notReadyReasons }: SnapshotData): Part {
-  return { problems: ready ? [] : [bad('This instance is not ready', notReadyReasons.join('; '))] };
+  return { problems: ready ? [] : [bad('This instance is not ready', ...notReadyReasons)] };
 }
 
 function issuersPart({ issuersWithoutKeys }: SnapshotData): Part {

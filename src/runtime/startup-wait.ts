@@ -1,0 +1,141 @@
+/** Keeps a new instance from being ready while it lacks the data to decide correctly. */
+
+import type { Clock, Timer } from '../base/clock.ts';
+import type { Logger } from '../base/logger.ts';
+import type { Config } from '../config/config.ts';
+import type { DataPlane } from './data-plane.ts';
+
+/**
+ * The wait between the start of an instance and its readiness. The instance already serves
+ * requests, so the wait only protects the traffic that follows `/readyz`. It has two independent
+ * conditions:
+ *
+ * - Without its records or the keys of a JWT issuer, an instance admits blocked clients and forged
+ *   tokens. It waits for this data for at most `startupTimeout`, so that a fleet can still start
+ *   during an outage. Envoy's `initial_fetch_timeout` is the model.
+ * - Without any customers, a route with `requireCustomer` refuses every request. The instance waits
+ *   for them without a timeout.
+ *
+ * A wait that has ended never begins again, so neither an outage nor a reload ends readiness.
+ */
+export class StartupWait {
+  readonly #dataPlane: DataPlane;
+  readonly #clock: Clock;
+  readonly #logger: Logger;
+  /** When the wait began, in monotonic milliseconds. */
+  readonly #startedAt: number;
+  /** Whether `startupTimeout` applies to this instance, and has not passed yet. */
+  #hasTimeLeft: boolean;
+  #isWaiting: boolean;
+  #timer: Timer | undefined;
+
+  /** Begins to wait, unless the data plane, which must have started, already has all it needs. */
+  constructor(dataPlane: DataPlane, clock: Clock, logger: Logger) {
+    const { config, limiter } = dataPlane;
+    this.#dataPlane = dataPlane;
+    this.#clock = clock;
+    this.#logger = logger;
+    this.#startedAt = clock.monotonic();
+    this.#hasTimeLeft = config.startupTimeoutMs > 0 && !mustBeReadyForProxy(config);
+
+    const reasons = this.#findReasons();
+    this.#isWaiting = reasons.length > 0;
+    if (!this.#isWaiting) return;
+
+    logger.warn({ reason: reasons.join('; ') }, 'not ready');
+    limiter.records.onFirstSync(() => this.update());
+    void limiter.tokens?.allKeysLoaded().then(() => this.update());
+    this.update();
+  }
+
+  /** What the instance waits for, one line each. The list is empty once the wait has ended. */
+  get reasons(): readonly string[] {
+    return this.#isWaiting ? this.#findReasons() : [];
+  }
+
+  /** Ends the wait if it has no reason left. Call this after a reload, which can shorten it. */
+  update(): void {
+    if (!this.#isWaiting) return;
+    if (this.#hasTimeLeft) this.#checkTimeout();
+    if (this.#findReasons().length > 0) return;
+
+    this.stop();
+    this.#logger.info({}, 'ready');
+  }
+
+  /** Ends the wait without a message, as a shutdown requires. */
+  stop(): void {
+    this.#isWaiting = false;
+    this.#timer?.cancel();
+  }
+
+  /** Sets the timer to the rest of the active `startupTimeout`, or warns that it has passed. */
+  #checkTimeout(): void {
+    this.#timer?.cancel();
+    const waitedMs = this.#clock.monotonic() - this.#startedAt;
+    const remainingMs = this.#dataPlane.config.startupTimeoutMs - waitedMs;
+    if (remainingMs > 0) {
+      this.#timer = this.#clock.after(Math.ceil(remainingMs), () => this.update());
+      return;
+    }
+
+    this.#hasTimeLeft = false;
+    const missing = this.#missingData();
+    if (missing.length > 0) {
+      this.#logger.warn({ reason: missing.join('; ') }, 'startupTimeout exceeded');
+    }
+  }
+
+  #findReasons(): string[] {
+    const reasons = this.#hasTimeLeft ? this.#missingData() : [];
+    if (this.#mustWaitForCustomers()) {
+      const source = sourceOfRecords(this.#dataPlane.config);
+      reasons.push(
+        `the customers have not been loaded from ${source} yet, and a route has requireCustomer`,
+      );
+    }
+    return reasons;
+  }
+
+  /**
+   * Describes the records and keys that have not arrived. A copy of the records in `data` does not
+   * count, because it lacks the blocks that were added while the instance was stopped.
+   */
+  #missingData(): string[] {
+    const { config, limiter } = this.#dataPlane;
+    const { records, tokens } = limiter;
+    const missing: string[] = [];
+    if (records.awaitsFirstSync) {
+      const source = sourceOfRecords(config);
+      const cause = records.lastSyncFailure ?? 'the first sync is in progress';
+      missing.push(`the customers and blocks have not been loaded from ${source} yet (${cause})`);
+    }
+    for (const { issuer, reason } of tokens?.issuersWithoutKeys() ?? []) {
+      missing.push(`the keys of ${issuer} have not been loaded yet (${reason})`);
+    }
+    return missing;
+  }
+
+  /**
+   * Returns whether a route would refuse every customer. If such an instance were ready, a rollout
+   * would let it replace the instances that still serve customers.
+   */
+  #mustWaitForCustomers(): boolean {
+    const { config, limiter } = this.#dataPlane;
+    // This wait has no timeout, so even a rate limit service that also has routes is exempt.
+    if (config.forwardAuth !== undefined || config.rateLimitService !== undefined) return false;
+    return limiter.lacksCustomers && config.routes.some((route) => route.requireCustomer);
+  }
+}
+
+/**
+ * Returns whether the instance has `forwardAuth`, or is only the rate limit service of Envoy. A
+ * proxy that asks Sluice for decisions may allow all requests while no instance is ready.
+ */
+function mustBeReadyForProxy({ forwardAuth, rateLimitService, routes }: Config): boolean {
+  return forwardAuth !== undefined || (rateLimitService !== undefined && routes.length === 0);
+}
+
+function sourceOfRecords({ redis }: Config): string {
+  return redis === undefined ? 'a peer' : 'Redis';
+}
