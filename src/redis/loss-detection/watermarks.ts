@@ -98,6 +98,8 @@ const SHARD_WATERMARKS = 16;
 const RESETS_WITHOUT_WATERMARK =
   'since Redis saved the snapshot that it loaded (or, if Redis came ' +
   'back empty, in the last seconds before the loss)';
+const REPEAT_CHANGES =
+  'once all instances are connected again, repeat recent changes of customers and blocks';
 const BUDGETS_RESTORED =
   'budgets may be too high, because a restored count can include refunded reservations: ' +
   'reset such a key with `sluice quota --reset` or the admin API';
@@ -337,7 +339,7 @@ export class Watermarks {
       kind === 'lost' ? 'has lost data' : 'has restarted or failed over, and may lack data';
     const resets = since > 0 ? 'since then' : RESETS_WITHOUT_WATERMARK;
     const budgets = Number.isFinite(lossOf(status).provenSince) ? BUDGETS_RESTORED : BUDGETS_KEPT;
-    const hint = `repeat any key resets that you made ${resets}; ${budgets}`;
+    const hint = `${REPEAT_CHANGES}; repeat any key resets that you made ${resets}; ${budgets}`;
     telemetry.storeRollback();
     logger.warn(
       { node, ...(since > 0 && { since: new Date(since).toISOString() }), hint },

@@ -19,8 +19,10 @@ const EMPTY: LossStatus = { kind: 'lost', since: 0 };
 const BUDGETS =
   'budgets may be too high, because a restored count can include refunded reservations: ' +
   'reset such a key with `sluice quota --reset` or the admin API';
+const CHANGES =
+  'once all instances are connected again, repeat recent changes of customers and blocks';
 const HINT_WITHOUT_WATERMARK =
-  'repeat any key resets that you made since Redis saved the snapshot that it loaded ' +
+  `${CHANGES}; repeat any key resets that you made since Redis saved the snapshot that it loaded ` +
   `(or, if Redis came back empty, in the last seconds before the loss); ${BUDGETS}`;
 
 /**
@@ -137,7 +139,7 @@ describe('a loss', () => {
       {
         node: redis.node,
         since: new Date(since).toISOString(),
-        hint: `repeat any key resets that you made since then; ${BUDGETS}`,
+        hint: `${CHANGES}; repeat any key resets that you made since then; ${BUDGETS}`,
       },
       { node: redis.node, hint: HINT_WITHOUT_WATERMARK },
     ]);
