@@ -10,8 +10,8 @@ export interface RecordStore {
   readonly replica: RecordReplica;
   /**
    * Resolves when the changes are stored and are in the replica. If the store has a newer version
-   * than the one that a change is based on, it skips that change. A change that has failed may still
-   * take effect, but it does not replace a later change.
+   * than the one that a change is based on, it skips that change. A change that has failed may
+   * still take effect, but it does not replace a change that was made after the failure.
    *
    * @param isAbandoned returns whether the caller has given up, and so regards the change as failed
    * @throws StoreError if the store is unavailable
