@@ -17,14 +17,14 @@ then for each record to write:
          its ID
          its version, or ASSIGN_VERSION for a new record
          its value, or REMOVE to remove this version
-         the version that the value is based on. If Redis has a newer one, it skips the write.
+         the newest version that it may replace. If Redis has a newer one, it skips the write.
 
 Reply    the digest
          the time of the server
          1 if Redis has neither that version of the canary nor a newer version, or else 0
          the number of writes that have changed a record
          the number of records that repairs have written back or removed so far
-         the IDs of the new versions that were skipped, each followed by a space
+         the IDs of the skipped writes with ASSIGN_VERSION, each followed by a space
          then for up to PAGE_SIZE records, in the order of KEYS[2]: `<id> <value>`, version
 ]]
 --- @include "server_time"
@@ -149,7 +149,7 @@ local function next_version()
 end
 
 -- Writes or removes a record, unless the stored record wins. Returns whether that was a change.
-local function write_record(id, version, value, based_on)
+local function write_record(id, version, value, replaces_up_to)
   local member = id .. ' ' .. value
   -- Another instance has written the same record back. This check costs less than the search.
   if tonumber(redis.call('ZSCORE', records_key, member)) == version then
@@ -157,7 +157,7 @@ local function write_record(id, version, value, based_on)
   end
 
   local old_version, old_member = find_record(id)
-  if version < old_version or based_on < old_version then
+  if version < old_version or replaces_up_to < old_version then
     return false
   end
   if version == old_version and value ~= REMOVE then

@@ -13,7 +13,7 @@ export interface RecordStore {
    * than the one that a change is based on, it skips that change. A change that has failed may
    * still take effect, but it does not replace a change that was made after the failure.
    *
-   * @param isAbandoned returns whether the caller has given up, and so regards the change as failed
+   * @param isAbandoned returns whether the caller has given up. Nothing more is sent then
    * @throws StoreError if the store is unavailable
    */
   put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void>;
@@ -35,9 +35,14 @@ export interface RecordStore {
   onOutdated?(listener: () => void): void;
 }
 
-/** Creates the error of an abandoned change whose record has been changed since. */
-export function overtakenError(): StoreError {
-  return new StoreError('SLUICE_STORE_TIMEOUT', 'the caller has left, and the record has changed');
+/**
+ * Stops a change whose caller has given up. That caller may have made another change since, which
+ * this change would replace.
+ *
+ * @throws StoreError if the change is abandoned
+ */
+export function stopIfAbandoned(isAbandoned: (() => boolean) | undefined): void {
+  if (isAbandoned?.()) throw new StoreError('SLUICE_STORE_TIMEOUT', 'the caller has disconnected');
 }
 
 /** The store of a single instance, and of a worker, whose supervisor sends it all changes. */

@@ -26,7 +26,7 @@ import { formatRecordId, parseRecordId } from './record-format.ts';
 import type { RecordReplica } from './record-replica.ts';
 import { hasExpired, isObsolete, RECORDS_PER_ITERATION } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
-import { MemoryRecordStore, overtakenError } from './record-store.ts';
+import { MemoryRecordStore, stopIfAbandoned } from './record-store.ts';
 import { TeamIndex } from './team-index.ts';
 
 const SYNC_EVERY_MS = 500;
@@ -99,7 +99,7 @@ export class Records {
     return this.#firstSyncs.size > 0;
   }
 
-  /** The cause of the latest sync that has failed, or undefined if no sync has failed. */
+  /** Why a sync last failed, or undefined if no sync has failed. */
   get lastSyncFailure(): string | undefined {
     return this.#lastSyncFailure;
   }
@@ -187,7 +187,8 @@ export class Records {
    * @param isAbandoned see {@link RecordStore.put}
    * @throws StoreError if the store is unavailable
    */
-  put(changes: readonly RecordChange[], isAbandoned?: () => boolean): Promise<void> {
+  async put(changes: readonly RecordChange[], isAbandoned?: () => boolean): Promise<void> {
+    stopIfAbandoned(isAbandoned);
     const stored = changes.map((change) => {
       const storedId = formatRecordId(change);
       // Instances drop a value that expired long ago, and one that has missed the change would then
@@ -195,7 +196,7 @@ export class Records {
       const isDeletion = isObsolete(change.value, this.#clock.now()) && this.replica.has(storedId);
       return { storedId, value: isDeletion ? null : change.value };
     });
-    return this.#store.put(stored, isAbandoned);
+    await this.#store.put(stored, isAbandoned);
   }
 
   /**
@@ -215,6 +216,7 @@ export class Records {
   ): Promise<{ readonly before: Customer | undefined; readonly after: Customer }> {
     const storedId = formatRecordId({ kind: 'customer', client });
     for (;;) {
+      stopIfAbandoned(isAbandoned);
       const basedOn = this.replica.versionOf(storedId);
       const before = this.ofClient('customer', client);
       const after = compute(before);
@@ -228,7 +230,6 @@ export class Records {
         // This happens after a loss of data, until the repair of this instance has read it.
         throw new StoreError('SLUICE_STORE_REPLY', 'its records are being restored, so try again');
       }
-      if (isAbandoned?.()) throw overtakenError();
     }
   }
 

@@ -54,7 +54,7 @@ export class RedisRecordStore implements RecordStore {
   #repairNotBefore = NEVER;
   /** Whether the next repair follows a loss of records that this instance has. */
   #hasSeenLoss = false;
-  /** How many records the fleet had repaired in Redis at the previous sync. */
+  /** How many records the fleet had repaired in Redis when a repair was last scheduled. */
   #repairedCount = 0;
 
   constructor(options: RedisRecordStoreOptions) {
@@ -109,10 +109,10 @@ export class RedisRecordStore implements RecordStore {
    */
   #scheduleRepair(): void {
     const { clock, random } = this.#options;
-    const isOtherRepairing = this.#redis.repairedCount !== this.#repairedCount;
+    const isBeingRepaired = this.#redis.repairedCount !== this.#repairedCount;
     this.#repairedCount = this.#redis.repairedCount;
 
-    const isPostponed = isOtherRepairing && this.#repair === undefined && !this.#hasSeenLoss;
+    const isPostponed = isBeingRepaired && this.#repair === undefined && !this.#hasSeenLoss;
     if (this.#repairNotBefore === NEVER || isPostponed) {
       this.#repairNotBefore = clock.monotonic() + random.next() * this.#repairWithinMs();
     }

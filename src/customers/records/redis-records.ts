@@ -6,7 +6,7 @@ import { loadScript } from '../../redis/lua-script.ts';
 import type { RedisKeys } from '../../redis/redis-keys.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
 import { RecordReplica } from './record-replica.ts';
-import { overtakenError } from './record-store.ts';
+import { stopIfAbandoned } from './record-store.ts';
 
 /** What {@link RedisRecords} depends on. */
 export interface RedisRecordsOptions {
@@ -31,7 +31,7 @@ export interface OlderPage {
 }
 
 /** The arguments with which the script writes one record. */
-type Write = readonly [storedId: string, version: number, json: string, basedOn: number];
+type Write = readonly [storedId: string, version: number, json: string, replacesUpTo: number];
 
 /** What one call has done. */
 interface Reply {
@@ -55,7 +55,7 @@ const BEFORE_FIRST: Cursor = [0, ''];
 const NO_RECORD: RecordVersion = ['', 0, null];
 /** A record that is written with this version gets the next version from Redis. */
 const NEXT_VERSION = 0;
-/** A write that is based on this version is unconditional, because no version is newer. */
+/** A write that replaces up to this version is unconditional, because no version is newer. */
 const ANY_VERSION = Number.MAX_SAFE_INTEGER;
 /** A record that is written with this string instead of JSON is removed from Redis. */
 const REMOVE = '';
@@ -131,48 +131,39 @@ export class RedisRecords {
    *
    * TCP can deliver a call long after it has timed out, and it must not undo a later change then.
    * A deadline would need the clock of Redis, which jumps in a failover. Instead, a write only
-   * replaces versions up to the newest version that this process has read, because all later
-   * changes get higher versions. If the write is skipped, and its caller still waits, the other
-   * change was not later but concurrent, so the write is sent again.
+   * replaces versions up to the newest version that this process has read, because Redis gives
+   * later changes higher versions. If a write is skipped while its caller still waits, its record
+   * was changed before this call has ended. Either order is valid then, so the write is sent again.
    *
-   * @param isAbandoned returns whether the caller has given up. From then on, a write only replaces
-   *   what the process had read before this call
+   * @param isAbandoned returns whether the caller has given up. Nothing more is sent then
    */
-  async put(changes: readonly StoredChange[], isAbandoned = () => false): Promise<void> {
-    const [newestAtStart] = this.#lastRead;
+  async put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
     // Of several changes of one record, the last one applies.
     const latest = new Map(changes.map((change) => [change.storedId, change]));
-
     for (const page of pagesOf([...latest.values()], WRITE_PAGE)) {
-      await this.#putPage(page, newestAtStart, isAbandoned);
+      await this.#putPage(page, isAbandoned);
     }
   }
 
-  async #putPage(
-    page: readonly StoredChange[],
-    newestAtStart: number,
-    isAbandoned: () => boolean,
-  ): Promise<void> {
+  async #putPage(page: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
     let unstored = page;
     let firstSkippedAt: number | undefined;
     let toleranceMs = 0;
     const writes = (): Write[] => {
-      const [newest] = this.#lastRead;
-      const replacesUpTo = isAbandoned() ? newestAtStart : newest + toleranceMs;
-      return unstored.map((change) => writeOfChange(change, replacesUpTo));
+      stopIfAbandoned(isAbandoned);
+      const [newestVersion] = this.#lastRead;
+      return unstored.map((change) => writeOfChange(change, newestVersion + toleranceMs));
     };
 
-    for (;;) {
+    while (unstored.length > 0) {
       const { skippedIds } = await this.#exchange(writes);
-      // A change with a version of its own to replace has to be computed again by its caller.
+      // A change with `basedOn` is not sent again, because its caller has to compute a new value.
       unstored = unstored.filter(
         ({ storedId, basedOn }) => basedOn === undefined && skippedIds.includes(storedId),
       );
-      if (unstored.length === 0) return;
-      if (isAbandoned()) throw overtakenError();
 
-      // Another instance may change the record during every round trip. From the third call on, the
-      // write therefore also replaces the changes of the next few round trips.
+      // Another instance may change the record during every round trip. To end that, the write also
+      // replaces versions that are newer by up to the time between its first and its latest skip.
       firstSkippedAt ??= this.#redisTime;
       toleranceMs = Math.max(0, this.#redisTime - firstSkippedAt);
     }

@@ -69,31 +69,32 @@ it('a call that was repeated successfully does not undo a later deletion', async
 });
 
 describe('after its caller has given up', () => {
-  it('an import goes on, but does not undo a later deletion', async () => {
+  it('an import stops, so that it does not undo a later deletion', async () => {
     await using fleet = await SlowRedisFleet.start(IMPORT.length);
     const [importing, other] = [await fleet.join(), await fleet.join()];
     const last = { kind: 'customer', client: String(IMPORT.length - 1) } as const;
 
+    let hasGivenUp = false;
     const imported = assert.rejects(
-      importing.put(IMPORT, () => true),
+      importing.put(IMPORT, () => hasGivenUp),
       StoreError,
     );
+    await fleet.runUntil('the import has begun', () => fleet.written > 0);
+    hasGivenUp = true;
     await fleet.finish(Promise.all([imported, other.put([{ ...last, value: null }])]));
     await assertEverywhere(fleet, last, undefined);
-    await assertEverywhere(fleet, CUSTOMER, { plan: 'pro' });
   });
 
-  it('a registration is not repeated after a deletion', async () => {
-    await using fleet = await SlowRedisFleet.start(0);
-    const [slow, other] = [await fleet.join(), await fleet.join()];
+  it('a change is not begun, although its instance knows the later deletion', async () => {
+    await using fleet = await SlowRedisFleet.start(10);
+    const records = await fleet.join();
+    await fleet.finish(records.put([DELETION]));
 
-    const deleted = other.put([DELETION]);
-    const registered = slow.updateCustomer(
-      CUSTOMER.client,
-      () => ({}),
-      () => true,
-    );
-    await fleet.finish(Promise.all([deleted, assert.rejects(registered, StoreError)]));
+    const isAbandoned = (): boolean => true;
+    const register = () => ({});
+    await fleet.finish(assert.rejects(records.put([SET], isAbandoned), StoreError));
+    const registered = records.updateCustomer(CUSTOMER.client, register, isAbandoned);
+    await fleet.finish(assert.rejects(registered, StoreError));
     await assertEverywhere(fleet, CUSTOMER, undefined);
   });
 });
