@@ -88,7 +88,7 @@ export async function catchUpIf(wouldFail: () => boolean, { records }: AdminDeps
 }
 
 /**
- * Returns a function that tells whether the caller has disconnected. Such a caller regards its
+ * Returns a function that checks whether the caller has disconnected. Such a caller regards its
  * change as failed, and may already have made another change elsewhere.
  */
 export function abandonmentOf({ socket }: Pick<FastifyRequest, 'socket'>): () => boolean {

@@ -6,8 +6,8 @@
  * whose connection carries a request, and they would lose it. Closing an idle connection costs its
  * client only a new handshake. The order is therefore:
  *
- * 1. Requests whose clients have left, and that only await a response header. Nobody misses them,
- *    and behind a proxy, one client can pile up thousands of them with a few connections.
+ * 1. Requests whose clients have left, and that only await a response header. No client misses
+ *    them, and behind a proxy, one client can pile up thousands of them with a few connections.
  * 2. The dominant client, which holds more than half of the memory by itself. Its idle connections
  *    go first. Its active connections follow if they alone hold more than half. A proxy is never
  *    dominant, because its connections belong to many clients.

@@ -36,8 +36,8 @@ export type GeneratedResponse = (ProblemResponse | WithoutBody) & {
   readonly fields?: readonly string[];
   /**
    * Whether the route decides if caches may keep the response. Otherwise, it is meant for one
-   * client at one moment, as errors and quotas are. The status cannot tell, because a route may
-   * respond with a 429, and gRPC reports errors with a 200.
+   * client at one moment, as errors and quotas are. The status does not show this, because a
+   * route may respond with a 429, and gRPC reports errors with a 200.
    */
   readonly mayBeCached?: true;
 };

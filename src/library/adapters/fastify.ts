@@ -56,7 +56,7 @@ export function fastifyAdapter(context: AdapterContext): Adapters['fastify'] {
 
 /**
  * Returns whether Fastify gets the whole body of a request whose client has left. Node.js discards
- * a body that nobody has read by then, as during an asynchronous hook. If a parser begins to read
+ * a body that is still unread by then, as during an asynchronous hook. If a parser begins to read
  * afterwards, it waits forever, and the handler never runs. Without a parser, the handler does run.
  */
 function isComplete(request: IncomingMessage): boolean {

@@ -14,7 +14,7 @@
  * An attacker can trigger both exceptions, so the documentation names them. Before you add another
  * exception, ask who can trigger it.
  *
- * The rule only covers the wait for the response header. `Meter.awaitsUsage` tells whether the body
+ * The rule only covers the wait for the response header. `Meter.awaitsUsage` says whether the body
  * of an LLM's response is needed. The wait also ends if memory is full, and it cannot begin if an
  * adapter of the library is unable to watch its handler.
  */

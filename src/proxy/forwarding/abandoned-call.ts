@@ -55,7 +55,7 @@ export class AbandonedCall implements UpstreamHandler, Guard {
   /** Whether the server has rejected the request unseen, so that its units are refunded. */
   wasRejected = false;
 
-  /** Prepares the wait, which `start` begins. `hasHeader` tells whether the response has begun. */
+  /** Prepares the wait, which `start` begins. `hasHeader` is true if the response has begun. */
   constructor(
     downstream: Downstream,
     context: AbandonedCallContext,
