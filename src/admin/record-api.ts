@@ -88,11 +88,19 @@ export async function catchUpIf(wouldFail: () => boolean, { records }: AdminDeps
 }
 
 /**
- * Returns a function that checks whether the caller has disconnected. Such a caller regards its
- * change as failed, and may already have made another change elsewhere.
+ * Resolves with a function that checks whether the caller has disconnected. Such a caller regards
+ * its change as failed, and may already have made another change elsewhere.
+ *
+ * After a pause of the network or of this process, a request can arrive together with the
+ * disconnect of a caller that gave up long ago. Node.js reads that disconnect only in the next
+ * iteration of the event loop, so this function waits until that iteration has ended.
  */
-export function abandonmentOf({ socket }: Pick<FastifyRequest, 'socket'>): () => boolean {
-  return () => socket.destroyed;
+export async function watchCaller(
+  { socket }: Pick<FastifyRequest, 'socket'>,
+  { clock }: AdminDeps,
+): Promise<() => boolean> {
+  await new Promise<void>((resolve) => clock.endOfIteration(() => clock.endOfIteration(resolve)));
+  return () => socket.readableEnded || socket.destroyed;
 }
 
 /**

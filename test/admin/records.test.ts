@@ -285,3 +285,29 @@ describe('the store learns that the caller of a change has given up', () => {
     });
   }
 });
+
+describe('a change that arrives together with the disconnect of its caller is dropped', () => {
+  const CHANGES = [
+    ['PUT', '/v1/customers/known', { label: 'late' }],
+    ['PATCH', '/v1/customers/known', { label: 'late' }],
+    ['DELETE', '/v1/customers/known', {}],
+    ['POST', '/v1/customers', { key: 'late' }],
+  ] as const;
+
+  for (const [method, path, body] of CHANGES) {
+    it(`${method} ${path}`, async (t) => {
+      const records = new Records(systemClock);
+      await using running = await startAdminOnly({ records });
+      const headers = { 'content-type': 'application/json' };
+      await running.call({ method: 'PUT', path: '/v1/customers/known', headers, body: '{}' });
+      const { digest } = records;
+
+      const client = await RawClient.open(t, running.port);
+      const options = { port: running.port, method, path, headers, body: JSON.stringify(body) };
+      client.socket.end(formatRequest(options));
+      await client.closed();
+      await running.call({ path: '/v1/customers' });
+      assert.equal(records.digest, digest);
+    });
+  }
+});

@@ -21,7 +21,6 @@ import { refuseLabelAsKey } from '../label-checks.ts';
 import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
 import {
-  abandonmentOf,
   Customer,
   catchUpIf,
   closed,
@@ -30,6 +29,7 @@ import {
   PAGE_SIZE,
   responsesOf,
   routeOptions,
+  watchCaller,
 } from '../record-api.ts';
 import { checkFields, idOfClient, invalid } from '../record-checks.ts';
 
@@ -109,7 +109,8 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
       if (sourceName === undefined) refuseLabelAsKey(key, source, deps);
       return value;
     };
-    await orUnavailable(deps.records.updateCustomer(client, register, abandonmentOf(request)));
+    const isAbandoned = await watchCaller(request, deps);
+    await orUnavailable(deps.records.updateCustomer(client, register, isAbandoned));
     const warnings = customerWarnings(client, undefined, value, deps);
     const outcome = await logAndSave(deps, by, [{ kind: 'customer', client, value }], warnings);
     return { client, ...value, ...outcome };
@@ -166,7 +167,8 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
       if (current !== undefined) return withoutNulls({ ...current, ...body });
       throw new ProblemError({ status: 404, detail: 'there is no such customer' });
     };
-    const update = deps.records.updateCustomer(client, patch, abandonmentOf(request));
+    const isAbandoned = await watchCaller(request, deps);
+    const update = deps.records.updateCustomer(client, patch, isAbandoned);
     const { before, after } = await orUnavailable(update);
     const change = { kind: 'customer', client, value: after } as const;
     const warnings = customerWarnings(client, before, after, deps);
