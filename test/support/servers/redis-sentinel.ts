@@ -194,4 +194,10 @@ async function waitForDiscovery(sentinel: Sentinel, replicas: number): Promise<v
     },
     { every: 50 },
   );
+  // A sentinel counts another one before it has connected to it. Sluice ignores it until then.
+  await eventually(
+    'the sentinel has connected to the others',
+    async () => !(await sentinel.cli('SENTINEL', 'SENTINELS', NAME)).includes('disconnected'),
+    { every: 50 },
+  );
 }
