@@ -55,9 +55,17 @@ function hasSameHeader(a: ResponseParts, b: ResponseParts): boolean {
     a.status === b.status &&
     a.date === b.date &&
     a.connectionFields === b.connectionFields &&
-    a.fields.length === b.fields.length &&
-    a.fields.every((text, i) => text === b.fields[i])
+    hasSameFields(a.fields, b.fields)
   );
+}
+
+function hasSameFields(a: readonly string[], b: readonly string[]): boolean {
+  if (a.length !== b.length) return false;
+
+  for (let i = 0; i < a.length; i++) {
+    if (a[i] !== b[i]) return false;
+  }
+  return true;
 }
 
 function serialize({ status, fields, date, connectionFields, body }: ResponseParts): string {
