@@ -84,3 +84,13 @@ after(() => {
   const titles = PAGES.flatMap(recipesOf);
   assert.deepEqual([...tested].sort(), titles.sort(), 'every configuration has a test');
 });
+
+it('the block that revokes a key with certainty holds without Redis', async () => {
+  const title = 'Revoke a key with certainty';
+  const recipe = readRecipe(title, 'docs/guides/manage-customers.md', 'yaml partial');
+  await using app = await startInProcess({ ...parse(recipe), routes: [{ respond: {} }] });
+  const statusOf = async (key: string): Promise<number> =>
+    (await request({ port: app.port, headers: { 'x-api-key': key } })).status;
+
+  assert.deepEqual([await statusOf('abc'), await statusOf('def')], [403, 200]);
+});

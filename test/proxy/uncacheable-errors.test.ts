@@ -1,7 +1,9 @@
 /** No cache may keep an error that Sluice has made, whatever the route allows for its files. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test } from 'node:test';
 import { request } from '../support/clients/http.ts';
+import { destroySession, openSession } from '../support/clients/node-http2.ts';
 import { rawRequest } from '../support/clients/raw-http.ts';
 import { startInProcess, startInProcessWithForwardAuth } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -56,6 +58,16 @@ test('errors without a route are not cacheable', async (t) => {
   assert.deepEqual(cachingOf(await request({ port: app.port })), [404, NOT_CACHED]);
   const { fields } = await rawRequest(t, app.port, 'CONNECT a:1 HTTP/1.1\r\nHost: a\r\n\r\n');
   assert.ok(fields.includes('no-store'));
+});
+
+test('a request that HTTP/2 refuses is not cacheable', async (t) => {
+  await using app = await startInProcess(configOf({ respond: { status: 200 } }));
+  const session = openSession(t, app.url);
+  const stream = session.request({ ':method': 'get', ':path': '/' }).end().resume();
+  const [headers] = await once(stream, 'response');
+  await destroySession(session);
+
+  assert.deepEqual([headers[':status'], headers['cache-control']], [501, 'no-store']);
 });
 
 test('a denial is not cacheable with a status that caches keep by default', async () => {
