@@ -24,7 +24,7 @@ import type { SenderDemand } from './sender.ts';
 /** A request that the application has received, and whose client has left before the response. */
 export interface UnansweredRequest {
   readonly method: string;
-  /** Whether the application gets the whole body. It is also true if there is no body. */
+  /** Whether the application gets the whole body. It is true for a request without a body. */
   readonly isComplete: boolean;
   /** Whether it has the content type of gRPC or of a Connect stream, and an `http2` upstream. */
   readonly looksLikeGrpc: boolean;

@@ -29,7 +29,8 @@ export function multipartText(bytes: Buffer): string {
 
 /**
  * Returns the names under which servers find a field. A server may also drop the invalid bytes of
- * a name, so that a client could hide its real `username` behind a decoy, as `username` and 0xFF.
+ * a name. A client could then send a decoy in `username`, and the real value in a field whose name
+ * is `username` followed by 0xFF.
  */
 export function namesOf(bytes: Buffer, decode: (bytes: Buffer) => string): string[] {
   const name = decode(bytes);
