@@ -84,6 +84,18 @@ describe('several logs', { skip: process.platform === 'win32' }, () => {
 
     assert.deepEqual([result.requests, order.outOfOrder], [900, 0]);
   });
+
+  it('may be in UTF-16, also if they are compressed or piped', () => {
+    const littleEndian = Buffer.from(`\uFEFF${steady(900).join('\r\n')}\r\n`, 'utf16le');
+    writeFileSync(join(dir, 'little.log'), littleEndian);
+    writeFileSync(join(dir, 'big.gz'), gzipSync(Buffer.from(littleEndian).swap16()));
+
+    const { lines } = replayInShell(
+      'cat "$LOGS/little.log" | replay - "$LOGS/little.log" "$LOGS/big.gz"',
+    );
+
+    assert.deepEqual([lines.requests, lines.bad], [2_700, 0]);
+  });
 });
 
 describe('a log that is out of order', () => {

@@ -46,6 +46,18 @@ describe('lines', () => {
     );
   });
 
+  it('may be in UTF-16 with a byte order mark, in both byte orders', () => {
+    const littleEndian = Buffer.from('\uFEFFä€😀\r\n\u0a0a\r\nlast', 'utf16le');
+    for (const bytes of [littleEndian, Buffer.from(littleEndian).swap16()]) {
+      for (let cut = 0; cut < bytes.length; cut++) {
+        assert.deepEqual(split(bytes, [cut, cut + 1]), ['ä€😀', '\u0a0a', 'last']);
+      }
+    }
+  });
+
+  it('may be shorter than a byte order mark', () =>
+    assert.deepEqual(split(Buffer.from('a'), []), ['a']));
+
   it('need no line break after the last one', () =>
     assert.deepEqual(split(Buffer.from('\uFEFFa\nb'), [4]), ['a', 'b']));
 
