@@ -1,0 +1,124 @@
+/** Whom `sluice replay` and `sluice suggest` count as a client, and what they show of a log. */
+import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, it } from 'node:test';
+import { runSluice } from '../support/instances/gateway-process.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
+
+const dir = temporaryFolder('replay-clients');
+const FROM = Date.UTC(2026, 6, 1);
+const SCRAPER = '203.0.113.66';
+
+let files = 0;
+function save(lines: readonly string[]): string {
+  const file = join(dir, `${++files}`);
+  writeFileSync(file, `${lines.join('\n')}\n`);
+  return file;
+}
+
+function configOf(key: string, more: object = {}): string {
+  const routes = [{ respond: {}, limits: ['each'] }];
+  return save([JSON.stringify({ routes, limits: { each: { key, rate: '50/1m' } }, ...more })]);
+}
+
+function line(second: number, fields: object): string {
+  const time = new Date(FROM + second * 1_000).toISOString();
+  return JSON.stringify({ time, remote_addr: '192.0.2.1', method: 'GET', path: '/', ...fields });
+}
+
+/**
+ * Saves a log in which 30 visitors each send 4 requests, and a scraper sends 120 within a minute.
+ * `hopsOf` returns the entries of X-Forwarded-For, followed by the address of the connection.
+ */
+function logOf(hopsOf: (client: string, index: number) => readonly string[]): string {
+  const lines = Array.from({ length: 240 }, (_, i) => {
+    const client = i >= 60 && i < 180 ? SCRAPER : `198.51.100.${i % 30}`;
+    const hops = hopsOf(client, i);
+    return line(i / 2, {
+      remote_addr: hops.at(-1),
+      http_x_forwarded_for: hops.slice(0, -1).join(', '),
+      http_x_tenant: client,
+    });
+  });
+  return save(lines);
+}
+
+describe('a log behind proxies', { concurrency: 2 }, () => {
+  const WARNING = /^warning: .*240 of 240 requests .* proxies .*--trusted-proxies/;
+  const cdn = (index: number): string => `10.1.0.${index % 40}`;
+  const behindCdn = logOf((client, i) => [client, cdn(i)]);
+  const behindBoth = logOf((client, i) => [client, cdn(i), '10.0.0.5']);
+  const replay = (...args: string[]) => runSluice(['replay', '--limit', '50/1m', ...args]);
+
+  it('gets a warning before any result, and still a proposal', async () => {
+    const text = await replay(behindCdn);
+    const json = await replay('--json', behindCdn);
+    const suggested = await runSluice(['suggest', behindCdn]);
+
+    assert.match(text.stdout, WARNING);
+    assert.match(json.stderr, WARNING);
+    assert.equal(JSON.parse(json.stdout).result.fromUntrustedProxies, 240);
+    assert.match(suggested.stdout, WARNING);
+    assert.match(suggested.stdout, /^Proposal: /m);
+  });
+
+  it('gets a warning if only the nearest proxy is trusted', async () => {
+    const { stdout } = await replay('--trusted-proxies', '10.0.0.5', behindBoth);
+
+    assert.match(stdout, WARNING);
+  });
+
+  it('is replayed with the flags of the proposal', async () => {
+    const proxies = '10.0.0.5, 10.1.0.0/24';
+    const suggested = await runSluice(['suggest', '--trusted-proxies', proxies, behindBoth]);
+    const replayed = await replay('--trusted-proxies', proxies, behindBoth);
+
+    assert.ok(suggested.stdout.endsWith(` --trusted-proxies '${proxies}'\n`), suggested.stdout);
+    assert.match(replayed.stdout, /1 throttled key:\n +203\.0\.113\.66 /);
+    assert.doesNotMatch(suggested.stdout + replayed.stdout, /warning/);
+  });
+
+  it('is replayed with the trusted proxies of each configuration', async () => {
+    const against = configOf('ip');
+    const flags = ['--trusted-proxies', '10.1.0.0/24', behindCdn];
+
+    const compared = await replay('--against', against, ...flags);
+    const refused = await runSluice(['replay', '--config', against, ...flags]);
+
+    assert.ok(compared.stdout.startsWith(`warning: ${against}: 240 of 240`), compared.stdout);
+    assert.equal(compared.stdout.match(/^warning/gm)?.length, 1);
+    assert.match(refused.stderr, /^sluice: --trusted-proxies cannot be combined with a config/);
+    assert.equal(refused.code, 2);
+  });
+
+  it('gets no warning if no limit counts by address', async () => {
+    const suggested = await runSluice(['suggest', '--key', 'header:x-tenant', behindCdn]);
+    const replayed = await runSluice(['replay', '-c', configOf('header:x-tenant'), behindCdn]);
+
+    for (const { stdout } of [suggested, replayed]) assert.match(stdout, /^\S+: 240 requests/);
+  });
+
+  it('gets no warning for requests that match no route', async () => {
+    const routes = [{ match: { path: '/login' }, respond: {}, limits: ['each'] }];
+    const config = configOf('ip', { routes, trustedProxies: ['10.1.0.0/24'] });
+
+    const { stdout } = await runSluice(['replay', '--config', config, behindCdn]);
+
+    assert.match(stdout, /^\S+: 240 requests/);
+  });
+
+  const logsOfClients = {
+    'there is no proxy': logOf((client) => [client]),
+    'a few clients forge the header': logOf((client) =>
+      client.endsWith('7') ? ['127.0.0.1', client] : [client],
+    ),
+    'the server logs the real client': logOf((client, i) => [`${client}:4711`, cdn(i), client]),
+    'the header has no address': logOf((client) => ['unknown', client]),
+  };
+  for (const [name, log] of Object.entries(logsOfClients)) {
+    it(`gets no warning if ${name}`, async () => {
+      assert.match((await replay(log)).stdout, /^\S+: 240 requests/);
+    });
+  }
+});
