@@ -122,3 +122,12 @@ describe('a log behind proxies', { concurrency: 2 }, () => {
     });
   }
 });
+
+it('suggest names the five busiest clients with their peaks', async () => {
+  const log = logOf((client) => [client, '10.0.0.5']);
+
+  const { stdout } = await runSluice(['suggest', '--trusted-proxies', '10.0.0.5', log]);
+
+  assert.match(stdout, /^ {2}busiest clients .*\n {2}203\.0\.113\.66 +120 +2026-07-01 00:01:29$/m);
+  assert.equal(stdout.match(/^ {2}198\.51\.100\.\d+ +2 /gm)?.length, 4);
+});

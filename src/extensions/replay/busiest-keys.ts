@@ -1,0 +1,58 @@
+/** Finds the keys with the most requests within one minute, for `sluice suggest`. */
+import { BoundedCache } from '../../base/bounded-cache.ts';
+
+/** The busiest minute of one key. */
+export interface KeyPeak {
+  readonly key: string;
+  readonly requests: number;
+  /** The time of the last of these requests, in Unix milliseconds. */
+  readonly untilMs: number;
+}
+
+/** The requests of one key in one second of Unix time. */
+interface Bucket {
+  readonly second: number;
+  requests: number;
+}
+
+const KEYS_SHOWN = 5;
+const WINDOW_SECONDS = 60;
+/** A peak can be too low only if half as many other keys come between two of its requests. */
+const KEYS_FOLLOWED = 20_000;
+
+/**
+ * Ranks keys by their peak, in bounded memory. The minute of a peak can begin at any second,
+ * because a limit also sees a burst that spans two minutes of the clock.
+ */
+export class BusiestKeys {
+  /** The buckets of the last minute in which each key was active, the oldest first. */
+  readonly #buckets = new BoundedCache<string, Bucket[]>(KEYS_FOLLOWED);
+  #peaks: readonly KeyPeak[] = [];
+
+  /** The highest peaks so far, in descending order. The earlier peak wins a tie. */
+  get peaks(): readonly KeyPeak[] {
+    return this.#peaks;
+  }
+
+  /** Counts a request at a time in Unix milliseconds. Times must not go back. */
+  add(at: number, key: string): void {
+    const requests = this.#count(Math.floor(at / 1_000), key);
+    const toBeat = this.#peaks.find((peak) => peak.key === key) ?? this.#peaks[KEYS_SHOWN - 1];
+    if (toBeat !== undefined && requests <= toBeat.requests) return;
+
+    const others = this.#peaks.filter((peak) => peak !== toBeat);
+    const peak = { key, requests, untilMs: at };
+    this.#peaks = [...others, peak].sort((a, b) => b.requests - a.requests);
+  }
+
+  /** Counts a request, and returns the requests of its key in the last minute. */
+  #count(second: number, key: string): number {
+    const known = this.#buckets.get(key) ?? [];
+    const buckets = known.filter((bucket) => bucket.second > second - WINDOW_SECONDS);
+    const last = buckets.at(-1);
+    if (last?.second === second) last.requests += 1;
+    else buckets.push({ second, requests: 1 });
+    this.#buckets.set(key, buckets);
+    return buckets.reduce((sum, { requests }) => sum + requests, 0);
+  }
+}
