@@ -1,5 +1,6 @@
 /** Collects the times, status and error of one request for the access log, metrics and traces. */
 import type { Clock } from '../base/clock.ts';
+import { FIRST_SERVER_ERROR } from '../base/network/statuses.ts';
 import type { RequestEvent } from '../base/vocabulary/telemetry.ts';
 import type { RequestDecision } from '../limiter/deciding/request-decision.ts';
 import { loggedPath } from '../request/request-target.ts';
@@ -110,6 +111,7 @@ export class RequestReport {
     const shadowed = decision?.shadowDenied ?? NO_LIMITS;
     const violated = decision?.denied ?? NO_LIMITS;
     const hasUpstreamResponse = forwarding !== undefined && forwarding.status !== 0;
+    const isServerError = hasUpstreamResponse && forwarding.status >= FIRST_SERVER_ERROR;
     return {
       route: route?.name ?? '',
       outcome: this.#outcome(decision),
@@ -135,6 +137,7 @@ export class RequestReport {
       error: this.errorCode ?? decision?.response?.code,
       unresponsiveUpstream: this.#unresponsiveUpstream,
       upstreamError: forwarding?.attempts.error,
+      failingServer: isServerError ? forwarding.attempts.server?.label : undefined,
       traceId: trace?.traceId,
       requestId: requestId?.value,
       upstreamRequestId: requestId?.upstreamValue,
