@@ -89,6 +89,7 @@ it('with the label cluster, the alerts that keep themselves firing still do so',
         eval_time: '370m',
         exp_samples: [{ labels: '{}', value: 1 }],
       },
+      { expr: 'ALERTS{alertname="SluiceInstanceDown"}', eval_time: '370m', exp_samples: [] },
     ],
   };
   writeFileSync(join(folder, 'rules.yaml'), stringify({ groups }));

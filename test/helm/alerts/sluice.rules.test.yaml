@@ -325,6 +325,60 @@ tests:
     alert_rule_test:
       - { eval_time: 62m, alertname: SluiceDown, exp_alerts: *shop-down }
 
+  - name: an instance is down for as long as its scrapes fail, but not after it was removed
+    interval: 1m
+    input_series:
+      - { series: 'sluice_build_info{job="shop",instance="a",version="1"}', values: '1x800' }
+      - { series: 'up{job="shop",instance="a"}', values: '1x800' }
+      - { series: 'sluice_build_info{job="shop",instance="b",version="1"}', values: '1x800' }
+      - { series: 'up{job="shop",instance="b"}', values: '1x800' }
+      - { series: 'sluice_build_info{job="shop",instance="c",version="1"}', values: '1x9 stale' }
+      - { series: 'up{job="shop",instance="c"}', values: '1x9 0x780 stale' }
+      - { series: 'up{job="shop",instance="never-answered"}', values: '0x800' }
+      - { series: 'up{job="shop",instance="another-program"}', values: '1x9 0x790' }
+      - { series: 'up{job="another-job",instance="c"}', values: '1x9 0x790' }
+    alert_rule_test:
+      - { eval_time: 14m, alertname: SluiceInstanceDown, exp_alerts: [] }
+      - eval_time: 15m
+        alertname: SluiceInstanceDown
+        exp_alerts: &c-down
+          - exp_labels: { severity: warning, job: shop, instance: c }
+            exp_annotations: &c-annotations
+              summary: Instance c of shop is down
+              description: Prometheus has not been able to scrape this instance for five minutes. If you have retired the instance, remove it from the targets of Prometheus.
+      - { eval_time: 372m, alertname: SluiceInstanceDown, exp_alerts: *c-down }
+      - { eval_time: 790m, alertname: SluiceInstanceDown, exp_alerts: *c-down }
+      - { eval_time: 792m, alertname: SluiceInstanceDown, exp_alerts: [] }
+
+  - name: an instance stays down after the rest of its fleet has returned from a long outage
+    interval: 1m
+    input_series:
+      - { series: 'sluice_build_info{job="shop",instance="a"}', values: '1x9 stale _x409 1x10' }
+      - { series: 'up{job="shop",instance="a"}', values: '1x9 0x409 1x10' }
+      - { series: 'sluice_build_info{job="shop",instance="c"}', values: '1x9 stale' }
+      - { series: 'up{job="shop",instance="c"}', values: '1x9 0x420' }
+    alert_rule_test:
+      - { eval_time: 419m, alertname: SluiceInstanceDown, exp_alerts: [] }
+      - { eval_time: 425m, alertname: SluiceInstanceDown, exp_alerts: *c-down }
+
+  - name: an instance is down, while releases with the same name are down or new elsewhere
+    interval: 1m
+    input_series:
+      - { series: 'sluice_build_info{cluster="east",namespace="production",job="shop",instance="a"}', values: '1x30' }
+      - { series: 'sluice_build_info{cluster="east",namespace="production",job="shop",instance="c"}', values: '1x9 stale' }
+      - { series: 'up{cluster="east",namespace="production",job="shop",instance="c"}', values: '1x9 0x20' }
+      - { series: 'sluice_build_info{cluster="east",namespace="staging",job="shop",instance="c"}', values: '1x9 stale' }
+      - { series: 'up{cluster="east",namespace="staging",job="shop",instance="c"}', values: '1x9 0x20' }
+      - { series: 'sluice_build_info{cluster="west",namespace="production",job="shop",instance="c"}', values: '1x9 stale' }
+      - { series: 'up{cluster="west",namespace="production",job="shop",instance="c"}', values: '1x9 0x20' }
+      - { series: 'up{cluster="north",namespace="production",job="shop",instance="c"}', values: '0x30' }
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: SluiceInstanceDown
+        exp_alerts:
+          - exp_labels: { severity: warning, cluster: east, namespace: production, job: shop, instance: c }
+            exp_annotations: *c-annotations
+
   - name: different fingerprints fire an alert, but not during a rollout or across fleets
     interval: 1m
     input_series:

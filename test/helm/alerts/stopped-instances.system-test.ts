@@ -14,6 +14,15 @@ const MINUTE = 60;
 const leads = (instance: string) =>
   `sluice_leader_partitions{job="shop",instance="${instance}",sharing="leader"}`;
 
+/** Returns the series of an instance whose scrapes succeed (1) or fail (0). */
+function target(instance: string, up: Changes): Record<string, Changes> {
+  const labels = `{job="shop",instance="${instance}"}`;
+  const info: Changes = Object.fromEntries(
+    Object.entries(up).map(([second, value]) => [second, value === 1 ? 1 : 'stopped']),
+  );
+  return { [`up${labels}`]: up, [`sluice_build_info${labels}`]: info };
+}
+
 /** Expects that exactly the given alerts fire at a second. */
 function firingAt(second: number, ...alerts: string[]) {
   return {
@@ -78,6 +87,48 @@ for (const interval of [15, 30, 60]) {
 
         const checks = [firingAt(450, 'SluiceLeadersInconsistent'), firingAt(900)];
         testRules([scenario(split, ...checks)], '15s');
+      });
+
+      it('one of three instances fires an alert after five minutes, until it is back', () => {
+        const fleet = {
+          ...target('a', { 0: 1 }),
+          ...target('b', { 0: 1 }),
+          ...target('frozen', { 0: 1, 300: 0, 900: 1 }),
+        };
+
+        const checks = [silentUntil(585), firingAt(600, 'SluiceInstanceDown'), firingAt(900)];
+        testRules([scenario(fleet, ...checks)], '15s');
+      });
+
+      it('an instance that restarts, was removed or has never answered fires no alert', () => {
+        const fleet = {
+          ...target('a', { 0: 1 }),
+          ...target('restarts', { 0: 1, 300: 0, 540: 1 }),
+          ...target('removed', { 0: 1, 300: 'stopped' }),
+          ...target('failed-and-removed', { 0: 1, 300: 0, 480: 'stopped' }),
+          ...target('never-answered', { 0: 0 }),
+        };
+
+        testRules([scenario(fleet, silentUntil(20 * MINUTE))], '15s');
+      });
+
+      it('SluiceDown replaces the alerts of single instances', () => {
+        const together = { ...target('a', { 0: 1, 300: 0 }), ...target('b', { 0: 1, 300: 0 }) };
+        const inTurn = { ...target('a', { 0: 1, 300: 0 }), ...target('b', { 0: 1, 900: 0 }) };
+        const alertNames = 'count(group by (alertname) (ALERTS{alertstate="firing"}))';
+        const neverBoth = {
+          ...firingAt(1_500),
+          expr: `last_over_time((${alertNames} > 1)[25m:15s])`,
+        };
+
+        const down = firingAt(1_500, 'SluiceDown');
+        testRules(
+          [
+            scenario(together, firingAt(600, 'SluiceDown'), down, neverBoth),
+            scenario(inTurn, firingAt(960, 'SluiceInstanceDown'), down, neverBoth),
+          ],
+          '15s',
+        );
       });
 
       it('the last values of a stopped instance fire no alert', () => {
