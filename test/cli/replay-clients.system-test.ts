@@ -131,3 +131,40 @@ it('suggest names the five busiest clients with their peaks', async () => {
   assert.match(stdout, /^ {2}busiest clients .*\n {2}203\.0\.113\.66 +120 +2026-07-01 00:01:29$/m);
   assert.equal(stdout.match(/^ {2}198\.51\.100\.\d+ +2 /gm)?.length, 4);
 });
+
+describe('text from a log', { concurrency: 2 }, () => {
+  const CONTROLS = '\u001b[2J\u007f\u009b\u202e\u2028';
+  /** Matches the secret, and a control character even if JSON has escaped it. */
+  const UNSAFE = /secret|\\u[\da-f]{4}|(?!\n)[\p{C}\p{Zl}]/iu;
+  const combined = (request: string): string =>
+    `192.0.2.1 - - [01/Jul/2026:00:00:00 +0000] "${request}" 400 0`;
+  const log = save([
+    combined('GET /?a=b c&key=secret'),
+    combined('GET /?a="b"&key=secret'),
+    '{"method":"GET","uri":"/","args":"key=secret"}',
+    `${CONTROLS} unknown`,
+    line(0, {}),
+    line(1, { path: '/items?api_key=secret' }),
+    line(2, { method: `GET${CONTROLS}`, path: '/b', args: 'key=secret' }),
+    line(3, { path: `/${encodeURIComponent('\u009b\u202e')}\u202e` }),
+    ...Array.from({ length: 90 }, (_, i) =>
+      line(4 + i, { path: `/${i % 30}${encodeURIComponent('\u009b\u202e\u2028')}` }),
+    ),
+  ]);
+  const limits = { each: { key: 'path', rate: '1/1h' } };
+  const compare = ['replay', '--limit', '1/1h', '--against', configOf('path', { limits }), log];
+
+  const commands = {
+    'a comparison': [compare, /GET \/items\?…/],
+    JSON: [[...compare, '--json'], /"target": "\/items\?…"/],
+    'a proposal': [['suggest', '--key', 'path', log], /busiest clients/],
+  } as const;
+  for (const [name, [args, expected]] of Object.entries(commands)) {
+    it(`has neither control characters nor queries in ${name}`, async () => {
+      const { stdout, stderr } = await runSluice(args);
+
+      assert.doesNotMatch(stdout + stderr, UNSAFE);
+      assert.match(stdout, expected);
+    });
+  }
+});

@@ -3,6 +3,7 @@
  * requests that only one of them denies, so that operators see whom a change would affect.
  */
 import { SpaceSaving } from '../dashboard/counting/space-saving.ts';
+import { exampleText } from './logs/example-text.ts';
 import type { TimedRequest } from './logs/request-sorter.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 
@@ -52,6 +53,7 @@ export class Difference {
 const CLIENTS_FOLLOWED = 256;
 const CLIENTS_SHOWN = 10;
 const EXAMPLES = 3;
+const MAX_METHOD_CHARACTERS = 20;
 const MAX_TARGET_CHARACTERS = 200;
 
 /** Sums up the requests that one configuration denies and the other allows. */
@@ -76,8 +78,8 @@ class Side {
       file,
       line,
       atMs: at,
-      method,
-      target: target.slice(0, MAX_TARGET_CHARACTERS),
+      method: exampleText(method, MAX_METHOD_CHARACTERS),
+      target: exampleText(target, MAX_TARGET_CHARACTERS),
       client,
       limits: denied,
     });
