@@ -4,9 +4,34 @@ import { amount, count } from './format.js';
 /** @typedef {import('../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {NonNullable<Snapshot['store']>} Store */
 
+/**
+ * Describes a node that answers, but does not count, by the kind of its failure.
+ * @type {Readonly<Record<string, string>>}
+ */
+const REFUSALS = {
+  'out-of-memory': 'full',
+  'writes-refused': 'refusing writes',
+  'wrong-password': 'refusing the login',
+  'password-required': 'refusing the login',
+  'protected-mode': 'refusing the login',
+  'key-permission': 'refusing commands',
+  'other-permission': 'refusing commands',
+};
+
 /** @param {Store} store */
 export function unreachableNodes({ nodes }) {
   return nodes.filter(({ state }) => state === 'unreachable');
+}
+
+/**
+ * Describes what is wrong with nodes that have failed.
+ * @param {Store['nodes']} failed
+ * @returns {string} such as `full`, or `unavailable` if the nodes have different failures
+ */
+export function failureAdjective(failed) {
+  const adjectives = failed.map(({ causeKind = '' }) => REFUSALS[causeKind] ?? 'unreachable');
+  const [first = 'unreachable'] = adjectives;
+  return adjectives.every((each) => each === first) ? first : 'unavailable';
 }
 
 /**

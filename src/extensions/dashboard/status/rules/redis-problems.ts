@@ -1,6 +1,11 @@
-/** Reports that Redis or some of its shards are unreachable, slow or full. */
+/** Reports that Redis or some of its shards are unreachable, slow, full or refuse to count. */
 import { listed, secondsText } from '../../presentation/format.js';
-import { shardsTitle, substitutesText, unreachableNodes } from '../../presentation/redis-text.js';
+import {
+  failureAdjective,
+  shardsTitle,
+  substitutesText,
+  unreachableNodes,
+} from '../../presentation/redis-text.js';
 import type { SnapshotData } from '../../snapshot/snapshot-schema.ts';
 import type { Problem } from '../verdict-schema.ts';
 import { effectLines, fallbackProblems } from './fallback-problems.ts';
@@ -76,7 +81,10 @@ function outageProblem(store: Store, limits: Limits, decisions: Decisions): Prob
   const meanings = hasOtherShards ? WITH_OTHER_SHARDS : WITHOUT_REDIS;
   const effects = effectLines(enforced, meanings);
 
-  const title = shardsTitle(store, unreachable, 'unreachable');
+  const adjective = failureAdjective(unreachable);
+  const title = shardsTitle(store, unreachable, adjective);
+  // Reconnecting does not end a refusal, and the line with its cause already names the fix.
+  const needsConnection = adjective === 'unreachable';
   const causes = causeLines(unreachable);
   if (unreachable.length > 0 && unreachable.length < nodes.length) {
     return bad(
@@ -87,13 +95,13 @@ function outageProblem(store: Store, limits: Limits, decisions: Decisions): Prob
       ...effects,
       substitutesLine(store, decisions),
       recordsLine(store),
-      'Check the unreachable nodes. Sluice reconnects by itself',
+      needsConnection ? 'Check the unreachable nodes. Sluice reconnects by itself' : undefined,
     );
   }
 
   const lastKnown = instances > 1 ? `Last known: ${instances} instances` : undefined;
   const check = causes.length > 0 ? 'Check Redis' : 'Check Redis, and see the log for the cause';
-  const nextStep = `${check}. Sluice reconnects by itself`;
+  const nextStep = needsConnection ? `${check}. Sluice reconnects by itself` : undefined;
   return bad(title, ...causes, missingCustomersLine(store), ...effects, lastKnown, nextStep);
 }
 
@@ -130,8 +138,10 @@ function recordsLine(store: Store): string | undefined {
   if (shard === undefined) return undefined;
 
   const effect =
-    'you cannot change customers or blocks, and new instances may give customers the default ' +
-    'rate or not become ready';
+    shard.causeKind === 'out-of-memory'
+      ? 'you cannot add customers or blocks'
+      : 'you cannot change customers or blocks, and new instances may give customers the default ' +
+        'rate or not become ready';
   return `${shard.node} stores customers, blocks and usage: ${effect}`;
 }
 
