@@ -1,15 +1,14 @@
 /** Formats the clients of an instance as the tables that `sluice top --crowd` shows. */
 import { printable } from '../base/text/printable.ts';
-import type { Coverage } from './top-table.ts';
-import { describeCoverage } from './top-table.ts';
+import type { Covered } from './top-table.ts';
+import { describeCoverage, withCoverage } from './top-table.ts';
 
 /** The response to `GET /v1/crowd`. */
-export interface ShownCrowd {
+export interface ShownCrowd extends Covered {
   readonly addresses: number;
   readonly requests: number;
   readonly networks: readonly Group[];
   readonly userAgents: readonly Group[];
-  readonly fleet?: Coverage;
 }
 
 /** A network or a user agent. */
@@ -18,21 +17,24 @@ interface Group {
   readonly requests: number;
 }
 
-/** The description, and for each table an empty line, the names of the columns, and the rest. */
-export const LINES_AROUND_GROUPS = 7;
+/** Two lines of description, and for each table an empty line, its heading, and the rest. */
+export const LINES_AROUND_GROUPS = 8;
 const REQUESTS_WIDTH = 10;
 const SHARE_WIDTH = 7;
 
-/** Returns the number of addresses, and two tables with at most `rows` names each. */
-export function crowdLines(crowd: ShownCrowd, rows: number): string[] {
-  const { addresses, requests, networks, userAgents, fleet } = crowd;
-  const coverage = fleet === undefined ? '' : `; ${describeCoverage(fleet)}`;
+/**
+ * Returns the number of addresses, and two tables with at most `rows` names each.
+ * @param columns the width of the terminal, if there is one
+ */
+export function crowdLines(crowd: ShownCrowd, rows: number, columns?: number): string[] {
+  const { addresses, requests, networks, userAgents } = crowd;
   const count = addresses.toLocaleString('en-GB');
-  const description = printable(`client addresses: about ${count}; last minute${coverage}`);
-  if (requests === 0) return [description, '  no recent requests'];
+  const heading = `client addresses: about ${count}; last minute`;
+  const description = withCoverage(heading, describeCoverage(crowd), columns);
+  if (requests === 0) return [...description, '  no recent requests'];
 
   return [
-    description,
+    ...description,
     ...tableLines('network', networks.slice(0, rows), requests),
     ...tableLines('user agent', userAgents.slice(0, rows), requests),
   ];

@@ -14,11 +14,12 @@ export interface ShownLimit {
   readonly rates: readonly string[];
   readonly max?: number;
   readonly mode: string;
+  readonly sharing?: string;
   readonly planCount?: number;
 }
 
 /** The response to `GET /v1/top`. */
-export interface Top {
+export interface Top extends Covered {
   readonly limit: string;
   readonly seconds: number;
   readonly requested: readonly TopKey[];
@@ -27,11 +28,17 @@ export interface Top {
   readonly used: readonly TopKey[];
   /** In milliseconds. It is absent if no request was forwarded. */
   readonly upstreamMs?: readonly TopKey[];
+}
+
+/** Counts, with the instances that they cover. Without `fleet`, they are those of one instance. */
+export interface Covered {
   readonly fleet?: Coverage;
+  /** The command sets this if it covers only one instance, although `--no-fleet` is not given. */
+  readonly whyAlone?: string;
 }
 
 /** The instances whose keys are included. */
-export interface Coverage {
+interface Coverage {
   readonly instances: readonly object[];
   readonly missing: readonly string[];
   /** The number of all instances, if only a sample of them was asked. */
@@ -104,14 +111,18 @@ export function topLines(
     return `${usedCell(checked)}${deniedCell(denied)}  ${bar(checked)}${title}`;
   };
 
+  // The counts of a fleet are sums, which must not be compared with the rate of one instance.
+  const scope = limit.sharing === 'local' ? '; the limit applies to each instance' : '';
+  const heading = withCoverage(describe(limit, top), describeCoverage(top) + scope, columns);
+  const keyRows = Math.max(1, rows + 1 - heading.length);
   // Each ranking gets half of the lines, and the second one needs a line for its heading.
-  const times = timeLines(top, Math.floor((rows - 1) / 2), width, room, hasBars);
+  const times = timeLines(top, Math.floor((keyRows - 1) / 2), width, room, hasBars);
   const lines = rowsOf(busiest, top.denied)
-    .slice(0, rows - times.length)
+    .slice(0, keyRows - times.length)
     .map(lineOf);
   const names = `${unit.padStart(COLUMN)}${deniedHeading}  ${bar(0)}key`;
   const body = lines.length === 0 ? ['  no recent requests'] : [names, ...lines];
-  return [printable(describe(limit, top)), ...body, ...times].map((line) =>
+  return [...heading, ...body, ...times].map((line) =>
     columns === undefined ? line : [...line].slice(0, columns).join(''),
   );
 }
@@ -181,19 +192,34 @@ function describeKey({ key, ipv4Prefix, ipv6Prefix }: ShownLimit): string {
   return prefixes.length === 0 ? parts : `${parts} (${prefixes.join(', ')})`;
 }
 
-function describe(limit: ShownLimit, { seconds, fleet }: Top): string {
+function describe(limit: ShownLimit, { seconds }: Top): string {
   const { name, rates, max, mode, planCount } = limit;
   const rule = max === undefined ? rates.join(' and ') || 'deny' : `${max} in flight`;
   const shadow = mode === 'shadow' ? ', shadow mode' : '';
   const noun = planCount === 1 ? 'plan' : 'plans';
   const plans = planCount === undefined ? '' : `, ${planCount} ${noun}`;
   const settings = `${rule} by ${describeKey(limit)}${plans}${shadow}`;
-  const text = `${name}: ${settings}; last ${Math.round(seconds)} s`;
-  return fleet === undefined ? text : `${text}; ${describeCoverage(fleet)}`;
+  return `${name}: ${settings}; last ${Math.round(seconds)} s`;
+}
+
+/**
+ * Adds the covered instances to a heading. They get a line of their own if the terminal would cut
+ * them off.
+ */
+export function withCoverage(
+  heading: string,
+  coverage: string,
+  columns = Number.POSITIVE_INFINITY,
+): string[] {
+  const line = `${heading}; ${coverage}`;
+  return (line.length <= columns ? [line] : [heading, `  ${coverage}`]).map(printable);
 }
 
 /** Says how many instances are included, and which have not responded. */
-export function describeCoverage({ instances, missing, sampledFrom }: Coverage): string {
+export function describeCoverage({ fleet, whyAlone = 'this instance only' }: Covered): string {
+  if (fleet === undefined) return `1 instance (${whyAlone})`;
+
+  const { instances, missing, sampledFrom } = fleet;
   const all = sampledFrom ?? instances.length + missing.length;
   const sample = sampledFrom === undefined ? '' : 'sample of ';
   const text = `${sample}${instances.length} of ${all} ${all === 1 ? 'instance' : 'instances'}`;

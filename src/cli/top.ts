@@ -1,19 +1,20 @@
-/** `sluice top`: shows the busiest and most throttled keys of a running instance. */
+/** `sluice top`: shows the busiest and most throttled keys of a fleet, or of one instance. */
 
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { systemClock } from '../base/clock.ts';
 import { reasonOf, SluiceError } from '../base/errors.ts';
+import { CONFLICT } from '../base/network/statuses.ts';
 import { printable } from '../base/text/printable.ts';
 import { DURATION_HINT, parseDuration } from '../base/units.ts';
-import { callAdmin } from './admin-client.ts';
+import { AdminResponseError, callAdmin } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import type { ShownCrowd } from './crowd-table.ts';
 import { crowdLines, LINES_AROUND_GROUPS } from './crowd-table.ts';
 import { print, printError, usageError } from './program.ts';
 import { ENTER_FULL_SCREEN, frameText, LEAVE_FULL_SCREEN, listenForQuit } from './terminal.ts';
-import type { ShownLimit, Top } from './top-table.ts';
+import type { Covered, ShownLimit, Top } from './top-table.ts';
 import { topLines } from './top-table.ts';
 
 /** The flags of `sluice top`, as they were typed. */
@@ -21,6 +22,7 @@ export interface TopFlags {
   readonly admin?: string;
   readonly limit?: string;
   readonly crowd?: boolean;
+  /** Without `--fleet` and `--no-fleet`, the command covers the fleet if it can. */
   readonly fleet?: boolean;
   readonly once?: boolean;
   readonly json?: boolean;
@@ -29,6 +31,8 @@ export interface TopFlags {
 
 /** One response of the instance, ready to be shown. */
 interface View {
+  /** Why the other instances could not be asked. */
+  readonly warning: string | undefined;
   plainText(): string;
   /** Returns the lines for a part of a terminal with this size. */
   screenLines(columns: number, rows: number): string[];
@@ -37,7 +41,23 @@ interface View {
 interface LimitTop {
   readonly limit: ShownLimit;
   readonly top: Top;
+  readonly warning: string | undefined;
 }
+
+/** A route of the admin API that has counts, with a field that its response always has. */
+interface Endpoint {
+  readonly path: string;
+  readonly query?: Readonly<Record<string, string>>;
+  readonly field: string;
+}
+
+/** A response of the admin API, and the failure that has restricted it to one instance. */
+interface Counts<Response> {
+  readonly response: Response;
+  readonly warning?: string;
+}
+
+const CROWD: Endpoint = { path: '/v1/crowd', field: 'networks' };
 
 /** The number of keys that are requested for each limit. */
 const MAX_KEYS = 100;
@@ -45,6 +65,10 @@ const MAX_KEYS = 100;
 const PRINTED_KEYS = 10;
 /** An instance waits up to 1.5 heartbeat intervals for others: 16 s in a fleet of 10,000. */
 export const FLEET_TIMEOUT_MS = 60_000;
+/** Without `--fleet`, the command waits this long for the fleet, and then shows one instance. */
+const DEFAULT_FLEET_TIMEOUT_MS = 5_000;
+/** Instances publish the keys of at most 64 limits, and dashboards need some of these places. */
+const MAX_FLEET_LIMITS = 60;
 const MIN_INTERVAL_MS = 200;
 /** The size that is assumed if the terminal does not report one. */
 const DEFAULT_ROWS = 24;
@@ -80,14 +104,14 @@ export async function topCommand(flags: TopFlags): Promise<number> {
     return 0;
   }
 
-  await print(view.plainText());
+  await printView(view);
   if (flags.once === true) return 0;
   const outputClosed = new Promise<void>((resolve) =>
     process.stdout.once('error', () => resolve()),
   );
   await repeat(intervalMs, outputClosed, async () => {
     try {
-      await print((await fetchView(admin, flags)).plainText());
+      await printView(await fetchView(admin, flags));
     } catch (error) {
       if (error instanceof SluiceError) throw error;
       // The instance may be restarting.
@@ -97,54 +121,95 @@ export async function topCommand(flags: TopFlags): Promise<number> {
   return 0;
 }
 
+async function printView(view: View): Promise<void> {
+  if (view.warning !== undefined) printError(`warning: ${view.warning}`);
+  await print(view.plainText());
+}
+
 async function fetchView(admin: AdminListener, flags: TopFlags): Promise<View> {
   if (flags.crowd === true) return fetchCrowd(admin, flags);
 
   const limits = await fetchTop(admin, flags);
   return {
+    warning: limits.find(({ warning }) => warning !== undefined)?.warning,
     plainText: () => plainText(limits, flags),
     screenLines: (columns, rows) => limitLines(limits, columns, rows),
   };
 }
 
-async function fetchCrowd(admin: AdminListener, { fleet, json }: TopFlags): Promise<View> {
-  const response =
-    fleet === true
-      ? callAdmin(admin, '/v1/crowd?fleet=true', { timeoutMs: FLEET_TIMEOUT_MS })
-      : callAdmin(admin, '/v1/crowd');
-  const crowd = (await response) as ShownCrowd;
-  if (crowd.networks === undefined)
-    throw new Error(`${admin.url} is not the admin listener of Sluice`);
+/**
+ * Requests the counts of the instances that the flag `fleet` selects.
+ * @throws Error if the instance does not answer, or with `--fleet`, if it cannot ask the others
+ */
+async function fetchCounts<Response extends Covered>(
+  admin: AdminListener,
+  { path, query, field }: Endpoint,
+  fleet: boolean | undefined,
+): Promise<Counts<Response>> {
+  const get = (asksFleet: boolean, timeout?: { readonly timeoutMs: number }): Promise<Response> => {
+    const parameters = new URLSearchParams({ ...query, fleet: String(asksFleet) });
+    return callAdmin(admin, `${path}?${parameters}`, { ...timeout, field }) as Promise<Response>;
+  };
+  if (fleet === false) return { response: await get(false) };
+  if (fleet === true) return { response: await get(true, { timeoutMs: FLEET_TIMEOUT_MS }) };
 
+  try {
+    return { response: await get(true, { timeoutMs: DEFAULT_FLEET_TIMEOUT_MS }) };
+  } catch (error) {
+    // If the instance itself is the cause of the error, this request fails, too.
+    const own = await get(false);
+    if (error instanceof AdminResponseError && error.status === CONFLICT) {
+      return { response: { ...own, whyAlone: 'this instance knows no others' } };
+    }
+    return {
+      response: { ...own, whyAlone: 'this instance only, because the others cannot be asked' },
+      warning: `only this instance is shown: ${reasonOf(error)}`,
+    };
+  }
+}
+
+async function fetchCrowd(admin: AdminListener, { fleet, json }: TopFlags): Promise<View> {
+  const { response: crowd, warning } = await fetchCounts<ShownCrowd>(admin, CROWD, fleet);
   return {
+    warning,
     plainText: () =>
       `${json === true ? JSON.stringify(crowd) : crowdLines(crowd, PRINTED_KEYS).join('\n')}\n`,
     screenLines: (columns, rows) => {
       const rowsPerTable = Math.max(1, Math.floor((rows - LINES_AROUND_GROUPS) / 2));
-      return crowdLines(crowd, rowsPerTable).map((line) => line.slice(0, columns));
+      return crowdLines(crowd, rowsPerTable, columns).map((line) => line.slice(0, columns));
     },
   };
 }
 
 async function fetchTop(admin: AdminListener, flags: TopFlags): Promise<readonly LimitTop[]> {
-  const get = (path: string): Promise<unknown> => callAdmin(admin, path);
-  const { limits } = (await get('/v1/limits')) as { readonly limits?: readonly ShownLimit[] };
-  if (limits === undefined) throw new Error(`${admin.url} is not the admin listener of Sluice`);
-  const getTop = (name: string): Promise<unknown> => {
-    const path = `/v1/top?limit=${encodeURIComponent(name)}&count=${MAX_KEYS}`;
-    if (flags.fleet !== true) return get(path);
-    return callAdmin(admin, `${path}&fleet=true`, { timeoutMs: FLEET_TIMEOUT_MS });
-  };
+  const listed = await callAdmin(admin, '/v1/limits', { field: 'limits' });
+  const { limits } = listed as { readonly limits: readonly ShownLimit[] };
   const chosen = limits.filter(({ name }) => flags.limit === undefined || name === flags.limit);
+  const hasTooMany = flags.fleet === undefined && chosen.length > MAX_FLEET_LIMITS;
+  const getTop = (limit: string): Promise<Counts<Top>> => {
+    const query = { limit, count: String(MAX_KEYS) };
+    const endpoint = { path: '/v1/top', query, field: 'requested' };
+    return fetchCounts<Top>(admin, endpoint, hasTooMany ? false : flags.fleet);
+  };
+
   // For an unknown name, the error of the admin API suggests a similar one.
   if (flags.limit !== undefined && chosen.length === 0) await getTop(flags.limit);
+  const whyAlone = 'this instance only; to cover all instances, use --limit';
   return Promise.all(
-    chosen.map(async (limit) => ({ limit, top: (await getTop(limit.name)) as Top })),
+    chosen.map(async (limit) => {
+      const { response, warning } = await getTop(limit.name);
+      return { limit, top: hasTooMany ? { ...response, whyAlone } : response, warning };
+    }),
   );
 }
 
 function plainText(limits: readonly LimitTop[], { json }: TopFlags): string {
-  if (json === true) return limits.map(({ top }) => `${JSON.stringify(top)}\n`).join('');
+  if (json === true) {
+    const lines = limits.map(({ limit, top }) =>
+      JSON.stringify({ ...top, sharing: limit.sharing }),
+    );
+    return lines.map((line) => `${line}\n`).join('');
+  }
   if (limits.length === 0) return 'no limits are configured\n';
   const tables = limits.map(({ limit, top }) => topLines(limit, top, rowsOf(top), undefined));
   return `${tables.map((lines) => lines.join('\n')).join('\n\n')}\n`;
@@ -165,7 +230,7 @@ async function showOnScreen(
 ): Promise<void> {
   const { stdout } = process;
   let view = first;
-  let error = '';
+  let error: string | undefined;
   const draw = (): void => {
     const rows = stdout.rows || DEFAULT_ROWS;
     // In a line that fills the last column, the command that clears the rest would delete the last
@@ -182,9 +247,9 @@ async function showOnScreen(
     await repeat(intervalMs, keyboard.quit, async () => {
       try {
         view = await fetchView(admin, flags);
-        error = '';
+        error = undefined;
       } catch (reason) {
-        error = `! ${printable(reasonOf(reason))}`;
+        error = reasonOf(reason);
       }
       draw();
     });
@@ -197,16 +262,18 @@ async function showOnScreen(
 function frameLines(
   admin: AdminListener,
   view: View,
-  error: string,
+  error: string | undefined,
   columns: number,
   rows: number,
 ): string[] {
   const time = new Date(systemClock.now())
     .toISOString()
     .slice('YYYY-MM-DDT'.length, -'.000Z'.length);
-  const head = [`sluice top  ${admin.url}  ${time} UTC  q: quit`, error].map((line) =>
-    line.slice(0, columns),
-  );
+  const problem = error ?? view.warning;
+  const head = [
+    `sluice top  ${admin.url}  ${time} UTC  q: quit`,
+    problem === undefined ? '' : `! ${printable(problem)}`,
+  ].map((line) => line.slice(0, columns));
   return [...head, ...view.screenLines(columns, rows - head.length)];
 }
 

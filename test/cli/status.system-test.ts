@@ -93,7 +93,9 @@ describe('sluice status', () => {
 
     const complete = /Throttling.*Healthy: Redis, 2 instances.*2 instances answered, all/s;
     await statusWith(complete, gateway, '--fleet');
-    assert.doesNotMatch((await status(gateway.adminPort)).stdout, /Throttling|answered/);
+    const own = await status(gateway.adminPort);
+    assert.doesNotMatch(own.stdout, /Throttling|answered/);
+    assert.match(own.stdout, /only one of 2 instances\. To judge all of them, add --fleet\.\n$/);
 
     await redis.kill9();
     await statusWith(/is incomplete.*The others cannot be asked/s, gateway, '--fleet');

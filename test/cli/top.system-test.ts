@@ -25,6 +25,10 @@ const env = { SLUICE_ADMIN_TOKEN: TOKEN };
 
 const ALICE = hashText('alice');
 
+function onceAt({ adminPort }: RunningApp): string[] {
+  return ['top', '--once', '--admin', `127.0.0.1:${adminPort}`];
+}
+
 describe('sluice top', () => {
   let redis: Redis;
   let upstream: Upstream;
@@ -58,24 +62,25 @@ describe('sluice top', () => {
   const top = (...args: readonly string[]) =>
     runSluice(['top', '--admin', `127.0.0.1:${gateway.adminPort}`, ...args], { env });
 
-  it('--once prints plain lines, without escape sequences', async () => {
-    const { code, stdout, stderr } = await top('--once');
+  it('--once --no-fleet prints plain lines about one instance', async () => {
+    const { code, stdout, stderr } = await top('--once', '--no-fleet');
     assert.deepEqual([code, stderr], [0, '']);
     assert.match(
       stdout,
       new RegExp(
-        `^per-client: 5/1h by header:x-api-key\\|ip; last \\d+ s\n` +
+        `^per-client: 5/1h by header:x-api-key\\|ip; last \\d+ s; ` +
+          `1 instance \\(this instance only\\)\n` +
           ` +requests +throttled {2}key\n +8 +3 {2}${ALICE}\n`,
       ),
     );
     assert.match(
       stdout,
-      /\n\nby-path: 1000\/1h by path, shadow mode; last \d+ s\n {2}requests {2}would throttle {2}key\n {9}8 {15}0 {2}\/\n/,
+      /\n\nby-path: 1000\/1h by path, shadow mode; last \d+ s; 1 instance .*; the limit applies to each instance\n {2}requests {2}would throttle {2}key\n {9}8 {15}0 {2}\/\n/,
     );
   });
 
-  it('--fleet adds up all instances and shows their number', async () => {
-    const { stdout } = await top('--once', '--fleet', '--limit', 'per-client');
+  it('adds up all instances by default, and shows their number', async () => {
+    const { stdout } = await top('--once', '--limit', 'per-client');
     assert.match(
       stdout,
       new RegExp(
@@ -86,13 +91,73 @@ describe('sluice top', () => {
     );
   });
 
-  it('--json prints the response of the admin API, one line per limit', async () => {
+  it('covers all instances with --crowd, too', async () => {
+    assert.match((await top('--once', '--crowd')).stdout, /^client addresses: .*; 2 of 2 inst/);
+    assert.match((await top('--once', '--crowd', '--no-fleet')).stdout, /^client .*; 1 instance /);
+  });
+
+  it('--json prints one line per limit, with its sharing and its instances', async () => {
     const { stdout } = await top('--once', '--json');
-    const limits = stdout
+    const lines = stdout
       .trim()
       .split('\n')
-      .map((line) => (JSON.parse(line) as { limit: string }).limit);
-    assert.deepEqual(limits, ['per-client', 'by-path']);
+      .map((line) => JSON.parse(line))
+      .map(({ limit, sharing, fleet }) => [limit, sharing, fleet.instances.length]);
+    assert.deepEqual(lines, [
+      ['per-client', 'redis', 2],
+      ['by-path', 'local', 2],
+    ]);
+  });
+
+  it('shows this instance if there are no others, and says so', async () => {
+    await using alone = await startInProcess({
+      routes: [{ respond: {}, limits: ['per-client'] }],
+      limits: { 'per-client': { key: 'ip', rate: '5/1m' } },
+    });
+
+    const { code, stdout, stderr } = await runSluice(onceAt(alone));
+    assert.deepEqual([code, stderr], [0, '']);
+    assert.match(
+      stdout,
+      /; 1 instance \(this instance knows no others\); the limit applies to each/,
+    );
+  });
+
+  it('shows this instance if the others cannot be asked, but fails with --fleet', async () => {
+    await using ownRedis = await startRedis();
+    await using cutOff = await startInProcess({
+      redis: { url: ownRedis.url },
+      routes: [{ respond: {}, limits: ['per-client', 'per-path'] }],
+      limits: {
+        'per-client': { key: 'ip', rate: '5/1m' },
+        'per-path': { key: 'path', rate: '5/1m' },
+      },
+    });
+    await ownRedis.kill9();
+
+    const { code, stdout, stderr } = await runSluice(onceAt(cutOff));
+    assert.equal(code, 0);
+    assert.match(stdout, /; 1 instance \(this instance only, because the others cannot be asked/);
+    assert.match(stderr, /^sluice: warning: only this instance is shown: .* 503: [^\n]+\n$/);
+
+    const json = await runSluice([...onceAt(cutOff), '--json']);
+    assert.equal(json.stdout.trim().split('\n').length, 2);
+    assert.match(json.stderr, /only this instance is shown/);
+    assert.equal((await runSluice([...onceAt(cutOff), '--fleet'])).code, 1);
+  });
+
+  it('does not ask the fleet for more limits than it can publish', async () => {
+    const names = Array.from({ length: 70 }, (_, i) => `limit-${i}`);
+    await using many = await startInProcess({
+      redis: { url: redis.url, timeout: PATIENCE, keyPrefix: 'many' },
+      routes: names.map((name) => ({ match: { path: `/${name}` }, respond: {}, limits: [name] })),
+      limits: Object.fromEntries(names.map((name) => [name, { key: 'ip', rate: '5/1m' }])),
+    });
+
+    assert.match((await runSluice(onceAt(many))).stdout, /; 1 instance \(.*use --limit\)\n/);
+    assert.equal((await redis.cli('KEYS', 'many:*top*')).trim(), '');
+    const one = await runSluice([...onceAt(many), '--limit', 'limit-69']);
+    assert.match(one.stdout, /; 1 of 1 instance\n/);
   });
 
   it('continues in a pipe until it is stopped, even after an error', async () => {
@@ -138,6 +203,7 @@ describe('sluice top', () => {
         assert.ok(output.startsWith('\x1b[?1049h\x1b[?25l'), 'another screen, no cursor');
         assert.ok(output.endsWith('\x1b[?25h\x1b[?1049l'), 'cursor and screen as before');
         assert.match(output, new RegExp(`8 +3 {2}█+ +${ALICE.slice(0, 20)}`));
+        assert.match(output, /2 of 2 instances/, 'even on a narrow screen');
         assert.ok(!output.includes('\x1b[2J'), 'never blank in between');
         const lines = output.split('\x1b[?2026h')[1]?.split('\x1b[K') ?? [];
         assert.ok(lines.length <= 13, 'no more lines than the terminal has');
@@ -281,7 +347,7 @@ describe('names and keys in a terminal', () => {
     );
     assert.deepEqual(
       lines.map((line) => line.length <= 40),
-      [true, true, true],
+      [true, true, true, true],
     );
   });
 });
