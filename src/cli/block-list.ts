@@ -1,4 +1,5 @@
 /** `sluice block --list`: shows who is blocked, through a running instance. */
+import { writtenId } from '../customers/client-id.ts';
 import { listClients } from './admin-client.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import { print, printError } from './program.ts';
@@ -41,7 +42,7 @@ function tableOf(blocks: readonly Block[]): string {
 function rowOf(block: Block, hasLabels: boolean): string[] {
   const { client, label = '-', source, expires = 'never', reason = '' } = block;
   // `sluice unblock` trims its arguments, but a pattern may end with a space.
-  const argument = shellWord(client.replace(/ $/, '%20'));
+  const argument = shellWord(writtenId(client).replace(/ $/, '%20'));
   const note = source === 'file' ? '(in the configuration file)' : reason;
   return [argument, ...(hasLabels ? [label] : []), expires, note];
 }

@@ -60,6 +60,15 @@ describe('sluice quota --rate', () => {
     assert.match(again.stderr, /has no override/);
   });
 
+  it('ends at the start of the day in --expires', async () => {
+    await using shop = await start();
+
+    const { stdout } = await shop.quota('ACME Corp', ...RAISE.slice(0, 4), '--expires=2999-01-31');
+    assert.match(stdout, /gets 3\/1h until 2999-01-31T00:00:00Z\n/);
+    const stored = (await shop.admin('GET', OVERRIDE)).json();
+    assert.deepEqual(stored, { rate: '3/1h', expires: '2999-01-31T00:00:00.000Z' });
+  });
+
   it('replaces a temporary override, takes several rates, and prints the warnings', async () => {
     await using shop = await start({ rate: ['1/1h', '1000/1mo'] });
     const raise = (rate: string) =>
@@ -218,6 +227,9 @@ describe('sluice quota --rate', () => {
       [['ACME Corp', ...RAISE.slice(0, 4)], 2, /--rate needs --for/],
       [['ACME Corp', '--limit', 'api', '--for', '1d'], 2, /--for needs --rate/],
       [['ACME Corp', '--limit', 'api', '--rate', '3', '--for', '1d'], 2, /--rate: use count/],
+      [['ACME Corp', '--limit', 'api', '--reset', '--expires=2999-01-31'], 2, /needs --rate/],
+      [['ACME Corp', ...RAISE.slice(0, 4), '--expires=2020-01-31'], 2, /is in the past/],
+      [['ACME Corp', ...RAISE, '--expires=2999-01-31'], 2, /cannot be used with/],
       [['ACME Corp', ...RAISE, '--reset'], 2, /cannot be used with/],
     ] as const) {
       const result = await shop.quota(...args);

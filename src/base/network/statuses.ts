@@ -16,6 +16,7 @@ export const UNPROCESSABLE_CONTENT = 422;
 export const TOO_MANY_REQUESTS = 429;
 export const INTERNAL_SERVER_ERROR = 500;
 export const BAD_GATEWAY = 502;
+export const SERVICE_UNAVAILABLE = 503;
 
 // The borders of the classes 1xx to 5xx, for comparisons with a range of statuses.
 export const FIRST_INFORMATIONAL = 100;

@@ -211,6 +211,14 @@ export function causeOf({ cause, hint }) {
  */
 
 /**
+ * Writes each `*` of an ID or a key as `%2A`, so that a block does not take it for a pattern.
+ * @param {string} id
+ */
+export function withLiteralStars(id) {
+  return id.replaceAll('*', '%2A');
+}
+
+/**
  * Returns the label of a client, or else its team and its key. A team alone could be mistaken for
  * all of its members.
  * @param {ClientNames} client
