@@ -14,8 +14,8 @@ export const logSettings = section({ default: {}, reload: 'restart' }, 'Log and 
     'access',
     { default: 1, examples: [1, 0.01, 'off'] },
     'Fraction of allowed requests that the access log records. For example, `0.01` logs one in ' +
-      'a hundred. Throttled and failed requests are logged regardless of this fraction. `off` ' +
-      'disables the access log.',
+      'a hundred. Throttled requests, and errors that Sluice generates, are logged regardless of ' +
+      'this fraction. `off` disables the access log.',
   ),
   denials: value(
     'denials',
