@@ -123,6 +123,7 @@ export async function startAdminOnly({
       totals: () => metrics.totals(),
     },
     keys: () => Object.assign(new KeyAdmin(new Map()), WITHOUT_COUNTERS, keys),
+    redisNodeOf: () => undefined,
     records: new Records(systemClock),
     recordId: (limit, key) =>
       limit === LIMIT_SUMMARY.name ? { kind: 'override', limit, key } : undefined,

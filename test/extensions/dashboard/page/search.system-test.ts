@@ -10,6 +10,7 @@ import type { RunningApp } from '../../../support/instances/app.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
+import { PATIENCE } from '../../../support/time/patience.ts';
 
 const KEY = 'sk.live-Secret';
 
@@ -80,6 +81,26 @@ describe('the search on the dashboard', () => {
 
     await search(page, '127.0.0.1');
     await expectText(page, '#search-matches', /see the log, .* only for registered customers/);
+  });
+
+  it('says first that a full Redis does not decide, in the list and in the dialog', async () => {
+    await using redis = await startRedis();
+    await using app = await startWithCustomers({ redis: { url: redis.url, timeout: PATIENCE } });
+    await redis.cli('CONFIG', 'SET', 'maxmemory', '1');
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
+    const { page } = watched;
+    await eventually('the status shows the failure', async () => {
+      await request({ port: app.port, headers: { 'x-api-key': 'other' } });
+      return (await textOf(page, '#problems')).includes('Redis is full');
+    });
+
+    const warning = /^Warning: the stored counters of api do not decide .*OOM/;
+    await search(page, 'Acme staging');
+    await expectText(page, '#search-error', warning);
+    await expectText(page, '#search-matches', /1 of 1 left/);
+
+    await page.getByRole('button', { name: 'Details… Acme staging in api' }).click();
+    await expectText(page, '#client-quota', warning);
   });
 
   it('finds a client by label, key, hash and address, and fits a phone', async () => {
