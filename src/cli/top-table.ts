@@ -114,7 +114,8 @@ export function topLines(
   // The counts of a fleet are sums, which must not be compared with the rate of one instance.
   const scope = limit.sharing === 'local' ? '; the limit applies to each instance' : '';
   const heading = withCoverage(describe(limit, top), describeCoverage(top) + scope, columns);
-  const keyRows = Math.max(1, rows + 1 - heading.length);
+  // A second line of the heading takes the place of a key.
+  const keyRows = Math.max(1, rows - (heading.length - 1));
   // Each ranking gets half of the lines, and the second one needs a line for its heading.
   const times = timeLines(top, Math.floor((keyRows - 1) / 2), width, room, hasBars);
   const lines = rowsOf(busiest, top.denied)

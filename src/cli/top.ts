@@ -67,7 +67,7 @@ const PRINTED_KEYS = 10;
 export const FLEET_TIMEOUT_MS = 60_000;
 /** Without `--fleet`, the command waits this long for the fleet, and then shows one instance. */
 const DEFAULT_FLEET_TIMEOUT_MS = 5_000;
-/** Instances publish the keys of at most 64 limits, and dashboards need some of these places. */
+/** A fleet shares the keys of at most 64 limits at a time, and open dashboards ask for a few. */
 const MAX_FLEET_LIMITS = 60;
 const MIN_INTERVAL_MS = 200;
 /** The size that is assumed if the terminal does not report one. */
@@ -173,7 +173,7 @@ async function fetchCrowd(admin: AdminListener, { fleet, json }: TopFlags): Prom
   return {
     warning,
     plainText: () =>
-      `${json === true ? JSON.stringify(crowd) : crowdLines(crowd, PRINTED_KEYS).join('\n')}\n`,
+      json === true ? jsonLine(crowd) : `${crowdLines(crowd, PRINTED_KEYS).join('\n')}\n`,
     screenLines: (columns, rows) => {
       const rowsPerTable = Math.max(1, Math.floor((rows - LINES_AROUND_GROUPS) / 2));
       return crowdLines(crowd, rowsPerTable, columns).map((line) => line.slice(0, columns));
@@ -205,14 +205,16 @@ async function fetchTop(admin: AdminListener, flags: TopFlags): Promise<readonly
 
 function plainText(limits: readonly LimitTop[], { json }: TopFlags): string {
   if (json === true) {
-    const lines = limits.map(({ limit, top }) =>
-      JSON.stringify({ ...top, sharing: limit.sharing }),
-    );
-    return lines.map((line) => `${line}\n`).join('');
+    return limits.map(({ limit, top }) => jsonLine({ ...top, sharing: limit.sharing })).join('');
   }
   if (limits.length === 0) return 'no limits are configured\n';
   const tables = limits.map(({ limit, top }) => topLines(limit, top, rowsOf(top), undefined));
   return `${tables.map((lines) => lines.join('\n')).join('\n\n')}\n`;
+}
+
+/** Leaves out the sentence for readers. For scripts, a missing `fleet` means one instance. */
+function jsonLine<Response extends Covered>({ whyAlone: _whyAlone, ...fields }: Response): string {
+  return `${JSON.stringify(fields)}\n`;
 }
 
 /** Returns the lines for {@link PRINTED_KEYS} keys in each ranking, and a heading between them. */

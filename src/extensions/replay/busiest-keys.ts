@@ -17,7 +17,7 @@ interface Bucket {
 
 const KEYS_SHOWN = 5;
 const WINDOW_SECONDS = 60;
-/** A peak can be too low only if half as many other keys come between two of its requests. */
+/** Bounds the memory. A key may be forgotten if 10,000 others come between two of its requests. */
 const KEYS_FOLLOWED = 20_000;
 
 /**

@@ -7,6 +7,7 @@ import { amount, count } from './format.js';
 /**
  * Describes a node that answers, but does not count, by the kind of its failure.
  * @type {Readonly<Record<string, string>>}
+ * @satisfies {Partial<Record<import('../../../base/errors.ts').FailureKind, string>>}
  */
 const REFUSALS = {
   'out-of-memory': 'full',
