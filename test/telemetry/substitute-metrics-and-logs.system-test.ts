@@ -136,7 +136,7 @@ describe('while substitutes decide', () => {
     await untilBilledOnce(gateway);
 
     const inOutage = await run(gateway, ['quota', CLIENT]);
-    assert.equal(inOutage.stdout, '');
+    assert.match(inOutage.stdout, /^warning: the stored counters of monthly do not decide .*\n$/);
     assert.match(inOutage.stderr, /the store of monthly is unreachable/);
 
     await primary.restart();

@@ -87,8 +87,15 @@ describe('a crowd of clients', () => {
     assert.ok(Math.abs(gauge - 40) <= 3);
 
     const admin = `127.0.0.1:${other.adminPort}`;
-    const { stdout } = await runSluice(['top', '--admin', admin, '--crowd', '--once']);
-    assert.match(stdout, /^client addresses: about \d\d; last minute\n/);
+    const { stdout } = await runSluice([
+      'top',
+      '--admin',
+      admin,
+      '--crowd',
+      '--once',
+      '--no-fleet',
+    ]);
+    assert.match(stdout, /^client addresses: about \d\d; last minute; 1 instance .*\n/);
     assert.match(stdout, /60 +100% {2}10\.0\.0\.0\/24\n\n.*user agent\n +60 +100% {2}<b>scraper/);
   });
 });
