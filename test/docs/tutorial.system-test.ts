@@ -33,7 +33,7 @@ function waitForServers(commands: string): string {
   const instances = [...commands.matchAll(/--admin (\S+)/g)].flatMap(([, admin]) => {
     // A reader takes long enough for the instances to find each other in Redis.
     const hasNoRedis = `! grep -qs '^redis:' sluice.yaml`;
-    const knowsAll = `curl -s ${admin}/metrics | grep -q '^sluice_live_instances.* 3$'`;
+    const knowsAll = `curl -s ${admin}/metrics | grep -q '^sluice_live_processes.* 3$'`;
     return [`sluice healthcheck --admin ${admin}`, `${hasNoRedis} || ${knowsAll}`];
   });
   const stores = [...commands.matchAll(/redis-server --port (\d+)/g)].map(([, port]) => {

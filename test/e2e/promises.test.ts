@@ -40,7 +40,7 @@ describe('three processes on a Redis Cluster', () => {
     gateways = await Promise.all(Array.from({ length: INSTANCES }, start));
 
     await eventually('each instance knows the size of the fleet', async () => {
-      return (await sumOf(/^sluice_live_instances /)) === INSTANCES * INSTANCES;
+      return (await sumOf(/^sluice_live_processes /)) === INSTANCES * INSTANCES;
     });
   });
   after(() => resources.disposeAsync());

@@ -28,7 +28,7 @@ const RETRY_AFTER_MS = 1_000;
 
 /**
  * The permits of this instance's requests in flight. Renews them until the requests have ended, and
- * registers them again after the store has lost them. While the store is unavailable, each instance
+ * registers them again after the store has lost them. While the store is unavailable, each process
  * allows an equal share of the permits.
  */
 export class Permits {
@@ -103,8 +103,8 @@ export class Permits {
   decideFallback(check: Check): Decision {
     const { policy, onFailure, counter, needs = 1 } = check;
     const held = this.#countOf(counter);
-    const instances = Math.max(1, this.#options.liveProcesses());
-    const share = Math.max(1, Math.floor(policy.limit / instances));
+    const processes = Math.max(1, this.#options.liveProcesses());
+    const share = Math.max(1, Math.floor(policy.limit / processes));
     const isCounted = onFailure === 'local';
     // The needs refer to the whole limit, so they must not put a small share out of reach.
     const allowed = !isCounted || held + Math.min(needs, share) <= share;

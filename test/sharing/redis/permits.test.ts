@@ -64,7 +64,7 @@ it('three instances never exceed max requests in progress when Redis restarts em
   for (const { adminUrl } of gateways) {
     await eventually(
       'the instance knows the others',
-      async () => (await metric(adminUrl, /^sluice_live_instances/)) === 3,
+      async () => (await metric(adminUrl, /^sluice_live_processes/)) === 3,
     );
   }
 

@@ -51,7 +51,7 @@ export function startGateway(checkout: string, redis: RedisOptions): Promise<Gat
 export async function untilFleetSize({ adminUrl }: Gateway, instances: number): Promise<void> {
   await eventually(
     'the instance knows the size of the fleet',
-    async () => (await metric(adminUrl, /^sluice_live_instances/)) === instances,
+    async () => (await metric(adminUrl, /^sluice_live_processes/)) === instances,
   );
 }
 

@@ -30,7 +30,7 @@ const REFILL_SHARE = 0.25;
 const PERIOD_MS = 100;
 /** A counter is busy if this many requests arrived in both periods. */
 const BUSY_REQUESTS = 4;
-/** All instances together lease at most 1/LEASABLE_PARTS of the remaining units, or one bucket. */
+/** All processes together lease at most 1/LEASABLE_PARTS of the remaining units, or one bucket. */
 const LEASABLE_PARTS = 4;
 
 /** Length of the policy's buckets in milliseconds, or 0 if its units cannot be leased. */
@@ -117,7 +117,7 @@ export class Lease {
     cost: number,
     now: number,
     storeTime: number,
-    instances: number,
+    processes: number,
   ): LeaseRequest | undefined {
     const length = leaseBucketOf(policy);
     if (now < this.askedUntil || length === 0) return undefined;
@@ -133,9 +133,9 @@ export class Lease {
     const buckets = algorithmOf(policy).resetsAtOnce
       ? policy.windowMs / LIFETIME_MS
       : policy.windowMs / length + 1;
-    const share = Math.floor(policy.limit / (Math.max(1, buckets) * instances));
+    const share = Math.floor(policy.limit / (Math.max(1, buckets) * processes));
     this.askedUntil = now + LIFETIME_MS;
-    return { units, parts: LEASABLE_PARTS * instances, share };
+    return { units, parts: LEASABLE_PARTS * processes, share };
   }
 
   /**

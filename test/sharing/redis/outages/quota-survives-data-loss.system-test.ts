@@ -66,7 +66,7 @@ class Fleet implements AsyncDisposable {
     for (const { adminUrl } of apps) {
       await eventually(
         'it knows the others',
-        async () => (await metric(adminUrl, /^sluice_live_instances/)) === 3,
+        async () => (await metric(adminUrl, /^sluice_live_processes/)) === 3,
       );
     }
     return fleet;

@@ -255,7 +255,7 @@ describe('a failure', () => {
     );
   });
 
-  it('sluice_live_instances is the number that each instance divides by', async () => {
+  it('sluice_live_processes is the number that each instance divides by', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
     const limit = { rate: '300/1h' };
@@ -268,7 +268,7 @@ describe('a failure', () => {
     });
     const live = async (): Promise<number[]> =>
       Promise.all(
-        fleet.gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_live_instances /)),
+        fleet.gateways.map(({ adminUrl }) => metric(adminUrl, /^sluice_live_processes /)),
       );
     await eventually('both know of each other', async () => (await live()).every((n) => n === 2));
     await redis.cli('FLUSHALL');
