@@ -1,10 +1,10 @@
--- The renewal of a watermark, which mark.lua describes. Heartbeats run it, too.
+-- The renewal of a watermark, which watermark.lua describes. Heartbeats run it, too.
 --- @include "server_run"
 --- @include "server_time"
 
 local WATERMARKS_KEY_LIFETIME_MS = 30 * 24 * 60 * 60 * 1000
 
--- Takes the ARGV of mark.lua, which follow this many other arguments.
+-- Takes the ARGV of watermark.lua, which follow this many other arguments.
 local function renew_watermark(watermarks_key, arguments_before)
   local process = ARGV[arguments_before + 1]
   local confirmed_at = tonumber(ARGV[arguments_before + 2])

@@ -48,7 +48,7 @@ describe('failures of background calls', () => {
     const { call, logged, counted } = setUp();
     for (let i = 0; i < 30; i++) {
       await call('heartbeat', 1, replyError('WRONGTYPE Operation against a key'));
-      await call('mark', 1);
+      await call('watermark', 1);
       assert.deepEqual(logged, [FAILED]);
     }
     await call('heartbeat', 2);

@@ -75,7 +75,7 @@ it('warns while the connections to a real cluster still work', async () => {
     logger: { ...silentLogger, warn },
     fleet: { random: systemRandom, liveProcesses: () => 1 },
   });
-  const script = loadScript('mark');
+  const script = loadScript('watermark');
   const call = () => connection.run(script, ['marks'], ['a', 0, '', 1_000]);
 
   try {

@@ -6,7 +6,7 @@ import { ProcessWatermark } from '../../../src/redis/loss-detection/process-wate
 import { loadScript } from '../../../src/redis/lua-script.ts';
 import { KEYS, WatermarkedRedis } from '../../support/stand-ins/watermarked-redis.ts';
 
-const SCRIPT = loadScript('mark');
+const SCRIPT = loadScript('watermark');
 const STEP_MS = 10;
 /**
  * The steps of the clock of Redis. After the second one, each renewal adds 1 ms to the watermark.

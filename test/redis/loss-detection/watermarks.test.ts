@@ -104,7 +104,7 @@ describe('a loss', () => {
     await checked;
 
     assert.deepEqual(statuses, [{ kind: 'lost', since }]);
-    assert.deepEqual(redis.calls.slice(0, 2), ['mark', 'restore']);
+    assert.deepEqual(redis.calls.slice(0, 2), ['watermark', 'restore']);
   });
 
   it('is not hidden by a process that starts after it', async () => {

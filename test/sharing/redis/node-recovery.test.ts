@@ -219,7 +219,7 @@ describe('a node that returns empty', () => {
     assert.equal(await fixture.used(knowing), 50);
   });
 
-  for (const script of ['mark', 'recover']) {
+  for (const script of ['watermark', 'recover']) {
     it(`does not serve while ${script}.lua fails, and is restored afterwards`, async () => {
       const { fixture, knowing } = await crash();
       knowing.refuses = (name) => name === script;

@@ -139,7 +139,7 @@ describe('instances on one Redis', () => {
     for (const key of keys) {
       assert.match(key, /^fleet:/);
       const ttl = Number(await redis.cli('PTTL', key));
-      const usualDays = /^fleet:recovery:|:marks/.test(key) ? 30 : 1;
+      const usualDays = /^fleet:recovery:|:watermarks/.test(key) ? 30 : 1;
       const days = key.endsWith(`{${hashText('fixed-window')}}`) ? 20_000 : usualDays;
       // -2: the key has expired.
       assert.ok(ttl === -2 || (ttl > 0 && ttl <= days * 24 * 3_600_000), `${key} ${ttl}`);

@@ -125,7 +125,7 @@ describe('a refund that waits for a node which has gone back in time', () => {
     const decision = await fixture.spend(strategy, FIRST, 30);
 
     // The circuit breaker opens, and stays open while the watermarks reveal the rollback.
-    fixture.refuses = (script) => script !== 'mark';
+    fixture.refuses = (script) => script !== 'watermark';
     for (let failures = 0; failures < 5; failures++)
       await fixture.spend(strategy, quota('other'), 1);
     strategy.settle({ ...FIRST, cost: 30 }, decision, 10);

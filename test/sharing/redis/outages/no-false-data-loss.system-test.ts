@@ -154,7 +154,7 @@ describe('no loss is suspected', () => {
     await using redis = await startRedis();
     const reconnect = async (): Promise<void> => {
       const keys = (await redis.cli('KEYS', '*')).split('\n');
-      await redis.cli('DEL', ...keys.filter((key) => !/:(marks|c:|usage)/.test(key)));
+      await redis.cli('DEL', ...keys.filter((key) => !/:(watermarks|c:|usage)/.test(key)));
       await redis.cli('CLIENT', 'KILL', 'TYPE', 'normal');
     };
     await assertHarmless({ url: redis.url }, reconnect, { closesConnections: true });

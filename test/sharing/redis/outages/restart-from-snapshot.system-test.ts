@@ -93,7 +93,7 @@ describe('a Redis that restarts from a snapshot', { concurrency: true }, () => {
     b.strategy.settle(reserved, decision, 5);
     await untilUsed(a, 6);
     const watermarks = (): Promise<string> =>
-      redis.cli('ZRANGE', 'team:{fleet}:marks', '0', '0', 'WITHSCORES');
+      redis.cli('ZRANGE', 'team:{fleet}:watermarks', '0', '0', 'WITHSCORES');
     const refundedAt = Date.now();
     await eventually('both instances have renewed their watermarks', async () => {
       for (const { strategy } of [a, b]) strategy.watermarks.checkAll();

@@ -3,8 +3,6 @@ Renews the watermark that a process keeps on this server. If the watermark is ol
 confirmed one, or the run ID of the server has changed, the watermark is left as it is, so that the
 process finds it again if this reply is lost. `loss-status.ts` draws the conclusions.
 
-The script is named `mark`, like its keys. That name appears in the log field `script`.
-
 KEYS[1]  sorted set of processes by the time of their watermark, in Unix ms
 
 ARGV[1]  name of the process
