@@ -10,7 +10,7 @@
  */
 
 /** A client that leaves sooner has probably changed its mind, for example by another click. */
-const MIN_WAIT_MS = 1_000;
+export const MIN_GIVE_UP_MS = 1_000;
 
 /** The counts of an upstream at the moment when a client began to wait for it. */
 export interface WaitStart {
@@ -52,7 +52,7 @@ export class Responsiveness {
 
   /** Whether the upstream has left most requests unanswered during a long wait that ends `now`. */
   hasHungSince(start: WaitStart, now: number): boolean {
-    if (now - start.at < MIN_WAIT_MS) return false;
+    if (now - start.at < MIN_GIVE_UP_MS) return false;
 
     const asked = this.#asked - start.asked;
     const answered = this.#answered - start.answered;

@@ -3,11 +3,11 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import type { Policy } from '../../../algorithms/policy.ts';
 import { BoundedCache } from '../../../base/bounded-cache.ts';
+import { DAY_MS } from '../../../base/units.ts';
 import type { Check, Reservation } from '../../../sharing/strategy.ts';
 import type { Counted, Hits } from './hit-counters.ts';
 import { HitCounters } from './hit-counters.ts';
 
-const DAY_MS = 86_400_000;
 /** Requests can bring their own rates, so the configuration does not bound their number. */
 const MAX_POLICIES = 20_000;
 

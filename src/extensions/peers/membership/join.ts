@@ -9,7 +9,7 @@ import type { Peer } from '../peer.ts';
 import type { Dissemination } from './dissemination.ts';
 import type { IsolationWarning } from './isolation-warning.ts';
 import type { MemberList } from './member-list.ts';
-import { MAX_MEMBERS, RoundRobin } from './member-list.ts';
+import { MAX_MEMBERS, ShuffledRoundRobin } from './member-list.ts';
 import type { Suspicion } from './suspicion.ts';
 import type { SyncResponse } from './swim-messages.ts';
 import { isPresent } from './swim-messages.ts';
@@ -68,7 +68,7 @@ export interface JoinOptions {
 export class Join {
   readonly #options: JoinOptions;
   readonly #seeds = new Map<string, Seed>();
-  readonly #rotation: RoundRobin<Seed>;
+  readonly #rotation: ShuffledRoundRobin<Seed>;
   /** Number of seeds that lead to each peer. */
   readonly #discovered = new Map<string, number>();
   /** Seeds that led back to this instance, even if they are not listed now. */
@@ -83,7 +83,7 @@ export class Join {
 
   constructor(options: JoinOptions) {
     this.#options = options;
-    this.#rotation = new RoundRobin(options.random);
+    this.#rotation = new ShuffledRoundRobin(options.random);
   }
 
   /** Whether another process has responded with the address of this instance. */

@@ -36,18 +36,18 @@ export class MemberList {
   readonly #records = new Map<string, MemberRecord>();
   readonly #count: Record<MemberState, number> = { alive: 0, suspect: 0, dead: 0, gone: 0 };
   /** Alive and suspect peers. */
-  readonly present: RoundRobin<MemberRecord>;
+  readonly present: ShuffledRoundRobin<MemberRecord>;
   /** Dead and gone peers. */
-  readonly absent: RoundRobin<MemberRecord>;
-  #toSweep: RoundRobin<MemberRecord>;
+  readonly absent: ShuffledRoundRobin<MemberRecord>;
+  #toSweep: ShuffledRoundRobin<MemberRecord>;
   #peers: readonly Member[] | undefined;
   #all: readonly Member[] | undefined;
 
   constructor(options: MemberListOptions) {
     this.#options = options;
-    this.present = new RoundRobin(options.random);
-    this.absent = new RoundRobin(options.random);
-    this.#toSweep = new RoundRobin(options.random);
+    this.present = new ShuffledRoundRobin(options.random);
+    this.absent = new ShuffledRoundRobin(options.random);
+    this.#toSweep = new ShuffledRoundRobin(options.random);
   }
 
   /** Including peers that are dead, gone or forgotten. */
@@ -274,7 +274,7 @@ export class MemberRecord {
  * selected again before two more rounds have passed. All operations take constant time, because the
  * items are shuffled while they are selected.
  */
-export class RoundRobin<T> {
+export class ShuffledRoundRobin<T> {
   readonly #random: Random;
   /** The items before `#position` have been selected in this round. */
   readonly #items: T[] = [];

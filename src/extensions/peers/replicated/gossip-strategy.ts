@@ -1,6 +1,6 @@
 /** The strategy `gossip`, in which instances relay counts to a few peers at a time. */
 
-import { RoundRobin } from '../membership/member-list.ts';
+import { ShuffledRoundRobin } from '../membership/member-list.ts';
 import type { Member } from '../peer.ts';
 import { Delta } from './delta.ts';
 import type { ReplicatedOptions } from './replicated-strategy.ts';
@@ -50,7 +50,7 @@ export class GossipStrategy extends ReplicatedStrategy {
   readonly sharing = 'gossip';
   readonly #fanout: number;
   /** All peers, those in the same subtree of level 1, and so on. */
-  #areas: readonly RoundRobin<Member>[] = [];
+  #areas: readonly ShuffledRoundRobin<Member>[] = [];
   #nextArea = 0;
   #rounds = EXTRA_ROUNDS;
 
@@ -105,7 +105,7 @@ export class GossipStrategy extends ReplicatedStrategy {
     const levels = levelsFor(instances);
     this.replica.levels = levels;
     this.#areas = Array.from({ length: levels + 1 }, (_, level) => {
-      const area = new RoundRobin<Member>(random);
+      const area = new ShuffledRoundRobin<Member>(random);
       for (const peer of membership.peers) {
         if (sharedLevels(self.position, positionOf(peer.address)) >= level) area.add(peer);
       }

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { seededRandom } from '../../../../src/base/random.ts';
-import { RoundRobin } from '../../../../src/extensions/peers/membership/member-list.ts';
+import { ShuffledRoundRobin } from '../../../../src/extensions/peers/membership/member-list.ts';
 
 it('returns each item once per round, in a different order each round', () => {
-  const pool = new RoundRobin<number>(seededRandom(1));
+  const pool = new ShuffledRoundRobin<number>(seededRandom(1));
   for (let i = 0; i < 50; i++) pool.add(i);
   const rounds = Array.from({ length: 4 }, () => Array.from({ length: 50 }, () => pool.next()));
   for (const round of rounds) assert.equal(new Set(round).size, 50);
@@ -20,7 +20,7 @@ it('returns each item exactly once per round while items are added and removed',
   );
   fc.assert(
     fc.property(fc.integer(), fc.array(step, { maxLength: 200 }), (seed, steps) => {
-      const pool = new RoundRobin<number>(seededRandom(seed));
+      const pool = new ShuffledRoundRobin<number>(seededRandom(seed));
       const members = new Set<number>();
       let waiting = new Set<number>();
       const takeNext = (): void => {
@@ -49,7 +49,7 @@ it('returns each item exactly once per round while items are added and removed',
 });
 
 it('selects distinct items, without the excluded one', () => {
-  const pool = new RoundRobin<number>(seededRandom(2));
+  const pool = new ShuffledRoundRobin<number>(seededRandom(2));
   for (let i = 0; i < 100; i++) {
     pool.add(i);
     for (const count of [1, 3, 200]) {
