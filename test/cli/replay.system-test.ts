@@ -51,7 +51,7 @@ function configOf(limits: object, more: object = {}): string {
 interface Replayed {
   readonly against?: string;
   readonly host?: string;
-  readonly fleet?: { readonly hosts: number; readonly spread: 'requests' | 'clients' };
+  readonly fleet?: { readonly instances: number; readonly spread: 'requests' | 'clients' };
 }
 
 /** The steps of the command between its flags and its output. */
@@ -141,7 +141,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     const against = configOf(limit('80/1m'));
     const log = file(lines.join('\n'));
     const fleetOf = (spread: 'requests' | 'clients') =>
-      replayed(config, log, { against, fleet: { hosts: 4, spread } });
+      replayed(config, log, { against, fleet: { instances: 4, spread } });
     const { difference, against: other, fleet } = await fleetOf('clients');
     assert.equal(other?.denied, 240);
     assert.deepEqual([difference?.bothAllow, difference?.bothDeny], [100, 240]);
@@ -378,7 +378,7 @@ describe('sluice replay with an invalid flag, log or configuration', { concurren
     ],
     [{ log: [file('')] }, /: no request in 0 lines$/],
     [{ log: ['-', '-'] }, /^- may be given only once/],
-    [{ hosts: '1' }, /^--hosts "1" is not a whole number from 2 to 1000$/],
+    [{ instances: '1' }, /^--instances "1" is not a whole number from 2 to 1000$/],
     [{ spread: 'evenly' }, /^--spread "evenly" is neither requests nor clients$/],
     [{ host: 'a b' }, /^--host "a b" is not a valid host$/],
     [{ seed: '-1' }, /^--seed "-1" is not a whole number/],

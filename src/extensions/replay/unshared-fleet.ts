@@ -1,6 +1,6 @@
 /**
- * `sluice replay --hosts`: measures how many decisions would be wrong if several instances did not
- * share their counters.
+ * `sluice replay --instances`: measures how many decisions would be wrong if several instances did
+ * not share their counters.
  */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
@@ -20,7 +20,7 @@ export type Spread = 'requests' | 'clients';
 /** The size of a fleet, and how requests reach its instances. */
 export interface FleetOptions extends VirtualInstanceOptions {
   /** Number of instances. */
-  readonly hosts: number;
+  readonly instances: number;
   readonly spread: Spread;
   readonly random: Random;
 }
@@ -42,7 +42,7 @@ export class UnsharedFleet {
     this.#none = new UnsharedInstances(options);
     this.#split = new UnsharedInstances({
       ...options,
-      config: splitLimits(options.config, options.hosts),
+      config: splitLimits(options.config, options.instances),
     });
   }
 
@@ -63,9 +63,9 @@ export class UnsharedFleet {
 
   /** Returns the counts of all requests so far. */
   report() {
-    const { hosts, spread } = this.#options;
+    const { instances, spread } = this.#options;
     return {
-      hosts,
+      instances,
       spread,
       /** Instances share one count, as with `redis`. */
       shared: { denied: this.#denied },
@@ -77,9 +77,9 @@ export class UnsharedFleet {
   }
 
   #instanceFor(client: string): number {
-    const { hosts, spread, random } = this.#options;
-    if (spread === 'requests') return random.below(hosts);
-    return createHash('sha256').update(client).digest().readUInt32BE(0) % hosts;
+    const { instances, spread, random } = this.#options;
+    if (spread === 'requests') return random.below(instances);
+    return createHash('sha256').update(client).digest().readUInt32BE(0) % instances;
   }
 }
 
@@ -89,7 +89,7 @@ class UnsharedInstances {
   readonly #instances: readonly VirtualInstance[];
 
   constructor(options: FleetOptions) {
-    this.#instances = Array.from({ length: options.hosts }, () => new VirtualInstance(options));
+    this.#instances = Array.from({ length: options.instances }, () => new VirtualInstance(options));
   }
 
   receive(index: number, entry: LogEntry): Replayed {

@@ -75,7 +75,7 @@ describe('a replay of a limit with wait', () => {
     const { difference, against, fleet } = await replayed(
       { ...ONE_AT_A_TIME, wait: '500ms' },
       burst(5, 0),
-      { against: configOf(ONE_AT_A_TIME), fleet: { hosts: 2, spread: 'clients' } },
+      { against: configOf(ONE_AT_A_TIME), fleet: { instances: 2, spread: 'clients' } },
     );
 
     assert.deepEqual([difference?.bothAllow, difference?.bothDeny], [1, 2]);
