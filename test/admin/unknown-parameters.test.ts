@@ -1,8 +1,11 @@
 /** A route that changes something refuses query parameters that it does not know. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { Type } from 'typebox';
+import { createServer } from '../../src/admin/admin-server.ts';
+import { request } from '../support/clients/http.ts';
 import type { OpenApi } from '../support/instances/admin-server.ts';
-import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
+import { adminStandIns, problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
 
 const KEY = '/v1/limits/api/keys/alice';
 
@@ -63,6 +66,15 @@ describe('an unknown query parameter', () => {
       assert.equal(reply.status, 400, path);
       assert.match(problemOf(reply).detail, /perod/);
     }
+  });
+
+  it('is ignored by a GET route whose schema allows additional properties', async () => {
+    await using app = await createServer(adminStandIns());
+    const querystring = Type.Object({}, { additionalProperties: true });
+    app.get('/open', { schema: { querystring } }, () => ({}));
+    const { port } = new URL(await app.listen({ host: '127.0.0.1', port: 0 }));
+
+    assert.equal((await request({ port: Number(port), path: '/open?a=1' })).status, 200);
   });
 
   it('is ignored by other GET routes, because probes and scrapers add their own', async () => {

@@ -98,18 +98,18 @@ export interface AdminOptions extends Partial<Omit<AllAdminDeps, 'keys'>> {
   readonly tokens?: Readonly<Record<string, string>>;
 }
 
-export async function startAdminOnly({
-  host = LOOPBACK.host,
+/** Returns the stand-ins for the rest of the process. */
+export function adminStandIns({
   token,
   tokens = {},
   keys,
   ...changes
-}: AdminOptions = {}): Promise<Running> {
+}: Omit<AdminOptions, 'host'> = {}): Omit<AllAdminDeps, 'history'> {
   const metrics = new Metrics({ version: '1.2.3' });
   const named = new Map(
     Object.entries(tokens).map(([name, token]) => [name, { name, token, may: undefined }]),
   );
-  const parts: Omit<AllAdminDeps, 'history'> = {
+  return {
     access: () => adminRules({ listen: LOOPBACK, token, tokens: named }),
     logger: silentLogger,
     errors: new ErrorLog(systemClock, changes.logger ?? silentLogger, () =>
@@ -161,6 +161,14 @@ export async function startAdminOnly({
     peers: () => undefined,
     ...changes,
   };
+}
+
+export async function startAdminOnly({
+  host = LOOPBACK.host,
+  ...options
+}: AdminOptions = {}): Promise<Running> {
+  const { token, tokens = {} } = options;
+  const parts = adminStandIns(options);
   const history = new History({
     ...parts,
     addressCount: () => distinctCount(parts.crowd().addresses),
