@@ -5,13 +5,13 @@ import type { Problem } from '../verdict-schema.ts';
 import { bad, warn } from './problem.ts';
 
 /** @param all the number of instances, including this one */
-export function peerProblems(report: SnapshotData['peers'], all: number): Problem[] {
-  const { peers, visibleShare, isIsolated } = report;
+export function peerProblems(snapshot: SnapshotData, all: number): Problem[] {
+  const { peers, visibleShare, isIsolated } = snapshot.peers;
   const addressesOf = (wanted: string): string[] =>
     peers.filter(({ state }) => state === wanted).map(({ address }) => address);
 
   const dead = addressesOf('dead');
-  if (dead.length > 0 || visibleShare < 1) return [unreachableProblem(dead, all)];
+  if (dead.length > 0 || visibleShare < 1) return [unreachableProblem(dead, all, snapshot)];
   if (isIsolated) return [isolationProblem()];
 
   const suspect = addressesOf('suspect');
@@ -19,12 +19,19 @@ export function peerProblems(report: SnapshotData['peers'], all: number): Proble
   return [warn(`${suspect.length} of ${all} instances do not respond`, listed(suspect))];
 }
 
-function unreachableProblem(addresses: readonly string[], all: number): Problem {
+function unreachableProblem(
+  addresses: readonly string[],
+  all: number,
+  { decisions }: SnapshotData,
+): Problem {
+  const hasRandomLeaders = decisions.bySharing.some(({ sharing }) => sharing === 'random-leaders');
   return bad(
     `${addresses.length} of ${all} instances are unreachable`,
     listed(addresses),
-    'Limits may follow their onFailure setting. With random-leaders, instances that are still ' +
-      'running allow the whole limit a second time',
+    'Limits may follow their onFailure setting',
+    hasRandomLeaders
+      ? 'With random-leaders, instances that are still running allow the whole limit a second time'
+      : undefined,
     'Check these instances, the network, and the log, which shows if peers.secret differs. ' +
       'If an instance will not return, remove it from peers.discovery',
   );
