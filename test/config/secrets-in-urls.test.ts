@@ -22,6 +22,9 @@ const withServer = (url: string): string =>
   `routes: [{ upstream: a }]\nupstreams: { a: { servers: ["${url}"] } }`;
 const withRedirect = (url: string): string =>
   `routes: [{ name: r, match: { path: /r }, redirect: { to: "${url}" } }]`;
+const withHealthCheck = (path: string): string =>
+  'routes: [{ upstream: a }]\n' +
+  `upstreams: { a: { servers: ["http://a"], healthCheck: { path: "${path}" } } }`;
 
 /** Each function returns a file in which one setting has the URL. */
 const FILES: Readonly<Record<string, (url: string) => string>> = {
@@ -29,6 +32,7 @@ const FILES: Readonly<Record<string, (url: string) => string>> = {
   'jwt.otherIssuers': withOtherJwks,
   'redirect.to': withRedirect,
   upstreams: withServer,
+  'healthCheck.path': withHealthCheck,
   'redis.url': (url) => `${RESPOND}redis: { url: "${url}" }`,
   'redis.sentinel': (url) => `${RESPOND}redis: { sentinel: { name: a, nodes: ["${url}"] } }`,
   'etcd.endpoints': (url) => `${RESPOND}etcd: { endpoints: ["${url}"], keyPrefix: a }`,
@@ -85,6 +89,10 @@ it('a Unix socket has no credentials or query, but its path may contain an @', (
   }
 });
 
+it('the error for an invalid path of a health check does not show its query', () => {
+  assert.match(reportOf(withHealthCheck(`up?${SECRET}`)), /"up\?\*\*\*" is not a valid request/);
+});
+
 describe('a jwks URL', () => {
   it('is rejected if it has credentials, because it could never be loaded', () => {
     for (const fileWith of [withJwks, withOtherJwks]) {
@@ -109,6 +117,8 @@ describe('a reload', () => {
     [withRedirect, '/a?old', '/a?new', 'route r: redirect.to changed'],
     [withRedirect, 'https://u:old@a', 'https://u:new@a', 'route r: redirect.to changed'],
     [withRedirect, '/a', 'https://u:new@a', 'route r: redirect.to /a → https://***@a'],
+    [withHealthCheck, '/up?old', '/up?new', 'upstream a: healthCheck.path changed'],
+    [withHealthCheck, '/a', '/b?new', 'upstream a: healthCheck.path /a → /b?***'],
   ] as const) {
     it(`reports the change from ${before} to ${after} as "${expected}"`, () => {
       const changes = diffConfigs(configOf(fileWith(before)), configOf(fileWith(after)));

@@ -119,7 +119,7 @@ describe('health checks', { concurrency: true }, () => {
     const hint =
       'see the log of the server, correct upstreams.main.healthCheck.path, ' +
       'or set upstreams.main.healthCheck.host to a name that the application accepts';
-    const failure = JSON.stringify({ ...server, error: 'status 503 for /healthz?full', hint });
+    const failure = JSON.stringify({ ...server, error: 'status 503 for /healthz?***', hint });
     assert.deepEqual(lines, [
       `warn upstream server failed its health check: ${failure}`,
       `info upstream server passed its health check again: ${JSON.stringify(server)}`,
@@ -207,7 +207,7 @@ describe('health checks', { concurrency: true }, () => {
     await eventually('both are unhealthy', () => isUnhealthy(0) && isUnhealthy(1));
     const errors = gateway.upstreams()[0]?.servers.map(({ lastError }) => lastError?.error.cause);
     assert.deepEqual(errors, [
-      'no response for /healthz?full within 50ms',
+      'no response for /healthz?*** within 50ms',
       'connect ECONNREFUSED 127.0.0.1:9',
     ]);
   });
