@@ -7,9 +7,13 @@ import { IssuerKeys } from '../../src/customers/issuer-keys.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 /** Downloads keys from a server with this response, and returns the reasons in the warnings. */
-async function reasonsFor(t: TestContext, status: number, location?: string): Promise<unknown[]> {
+async function reasonsFor(
+  t: TestContext,
+  status: number,
+  { location, body }: { location?: string; body?: string } = {},
+): Promise<unknown[]> {
   const server = await startUpstream((_request, response) => {
-    response.writeHead(status, location === undefined ? {} : { location }).end();
+    response.writeHead(status, location === undefined ? {} : { location }).end(body);
   });
   t.after(() => server.close());
   const reasons: unknown[] = [];
@@ -25,7 +29,8 @@ async function reasonsFor(t: TestContext, status: number, location?: string): Pr
 }
 
 test('a redirect of the jwks URL is logged with its status and its target', async (t) => {
-  assert.deepEqual(await reasonsFor(t, 301, 'https://a:secret@127.0.0.1:9/keys?session=secret'), [
+  const location = 'https://a:secret@127.0.0.1:9/keys?session=secret';
+  assert.deepEqual(await reasonsFor(t, 301, { location }), [
     'status 301, a redirect to https://***@127.0.0.1:9/keys?***; ' +
       'Sluice does not follow redirects, so set jwks to the final URL',
   ]);
@@ -33,5 +38,13 @@ test('a redirect of the jwks URL is logged with its status and its target', asyn
 
 test('any other failure of the jwks URL is logged with its status', async (t) => {
   assert.deepEqual(await reasonsFor(t, 404), ['status 404 instead of 200']);
-  assert.deepEqual(await reasonsFor(t, 204, '/keys'), ['status 204 instead of 200']);
+  assert.deepEqual(await reasonsFor(t, 204, { location: '/keys' }), ['status 204 instead of 200']);
+});
+
+test('an invalid response from the jwks URL is not quoted', async (t) => {
+  for (const body of ['hunter2', '{"keys":hunter2}', '"hunter2"', '{"keys":["hunter2"]}']) {
+    const reasons = (await reasonsFor(t, 200, { body })).join();
+    assert.match(reasons, /JSON Web Key Set/, body);
+    assert.doesNotMatch(reasons, /hunter/, body);
+  }
 });
