@@ -1,7 +1,9 @@
 /** What all routes of the admin API have in common: their errors and security headers. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { request } from '../support/clients/http.ts';
 import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
+import { startInProcess } from '../support/instances/app.ts';
 
 describe('a route', () => {
   it('that does not exist is 404, an unsupported method 405 with the supported ones', async () => {
@@ -43,6 +45,28 @@ describe('a route', () => {
     const huge = await running.call({ path: '/', headers: { filler: 'x'.repeat(20_000) } });
     assert.equal(huge.status, 431);
     problemOf(huge);
+  });
+
+  it('refuses to search for a key with an unpaired surrogate, but accepts its escape', async () => {
+    await using app = await startInProcess({
+      routes: [{ respond: {}, limits: ['api'] }],
+      limits: { api: { key: 'path', rate: '10/1h' } },
+    });
+    const search = (body: object) =>
+      request({
+        port: app.adminPort,
+        method: 'POST',
+        path: '/v1/search',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify({ text: 'a', limit: 'api', ...body }),
+      });
+
+    const refused = await search({ key: 'a\ud800' });
+    assert.equal(refused.status, 400);
+    assert.match(problemOf(refused).detail, /unpaired surrogate/);
+    for (const body of [{ key: 'a%uD800' }, { key: '😀' }, { text: 'path=/a\ud800' }]) {
+      assert.equal((await search(body)).status, 200, JSON.stringify(body));
+    }
   });
 
   it('sends security headers for browsers', async () => {

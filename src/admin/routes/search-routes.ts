@@ -4,6 +4,7 @@ import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { problems } from '../openapi-problems.ts';
+import { invalid } from '../record-checks.ts';
 import { LimitName } from '../schemas.ts';
 import type { TopKeySearch } from '../search/client-search.ts';
 import { ClientSearch } from '../search/client-search.ts';
@@ -55,12 +56,13 @@ export function searchRoutes(app: AdminApp, deps: AdminDeps, topKeys: TopKeySear
     ({ body }) => {
       const { limit, key, until } = body;
       const text = body.text.trim();
-      if (text === '') throw new ProblemError({ status: 400, detail: 'text is empty' });
+      if (text === '') throw invalid('text is empty');
       if (limit !== undefined && !deps.config().limits.has(limit)) {
         throw new ProblemError(unknownLimit(limit, deps));
       }
-      if (key !== undefined && limit === undefined) {
-        throw new ProblemError({ status: 400, detail: 'key needs limit' });
+      if (key !== undefined && limit === undefined) throw invalid('key needs limit');
+      if (key?.isWellFormed() === false) {
+        throw invalid('key has an unpaired surrogate', 'copy the key from GET /v1/top');
       }
 
       const search = new ClientSearch(deps, topKeys, { limit, until });
