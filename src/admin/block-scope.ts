@@ -5,6 +5,7 @@
  */
 
 import type { AddressFiles } from '../base/network/address-files.ts';
+import { AddressList } from '../base/network/address-list.ts';
 import type { Config } from '../config/config.ts';
 import { formatSource } from '../config/key-sources.ts';
 import { isPatternId, kindOfClient } from '../customers/client-id.ts';
@@ -72,7 +73,8 @@ function whyNetworkIsWide(network: string, files: AddressFiles): string | undefi
 
 function whyProxyIsBlocked(network: string, files: AddressFiles): string | undefined {
   // A load balancer whose health checks are blocked sends no more requests to any instance.
-  return files.proxies.hasProxyIn(network) ? 'the network contains a trusted proxy' : undefined;
+  const hasProxy = files.proxies.overlaps(AddressList.of([network]));
+  return hasProxy ? 'the network contains a trusted proxy' : undefined;
 }
 
 /** Returns the sources that identify a customer, or that alone are a limit's key for a client. */

@@ -134,6 +134,8 @@ describe('the scopes of admin tokens', () => {
       '::/0',
       '2001:db8::/31',
       '10.0.0.0/16',
+      '10.0.5.0/24',
+      '10.0.5.128/25',
       'header:host=api.example.com',
       'header:user-agent=curl',
       'header:x-region=eu',

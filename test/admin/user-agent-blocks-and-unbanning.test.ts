@@ -140,6 +140,25 @@ describe('the block of a network', () => {
     }
   });
 
+  it('may start at a trusted proxy if it is confirmed, unlike that proxy alone', async () => {
+    await using app = await startInProcess({
+      trustedProxies: ['10.0.0.0/16', '2001:db8::/48'],
+      routes: [{ respond: {} }],
+    });
+    const put = async (client: string, query: string): Promise<number> =>
+      (await call(app, 'PUT', blockOf(client) + query)).status;
+
+    const aroundProxies = ['10.0.0.0/8', '10.0.0.0/16', '2001:db8::/32'];
+    const amongProxies = ['10.0.7.0/24', '2001:db8:0:7::/64'];
+    for (const network of [...aroundProxies, ...amongProxies]) {
+      assert.equal(await put(network, '?confirmed=false'), 409, network);
+      assert.equal(await put(network, '?confirmed=true'), 200, network);
+    }
+    for (const proxy of ['10.0.0.0', '10.0.0.7/32', '::ffff:10.0.0.7', '2001:db8::7/128']) {
+      assert.equal(await put(proxy, '?confirmed=true'), 400, proxy);
+    }
+  });
+
   it('is named when a block inside of it is removed', async () => {
     await using app = await startInProcess({ block: ['192.0.2.0/24'], routes: [{ respond: {} }] });
     for (const network of ['2001:db8::/32', '198.51.100.0/25']) {

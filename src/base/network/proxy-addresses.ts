@@ -29,14 +29,6 @@ export class ProxyAddresses extends CidrSet {
     return false;
   }
 
-  /** Whether a valid network has the first address of a written entry, or any address of a file. */
-  hasProxyIn(network: string): boolean {
-    const block = new CidrSet([network]);
-    const hasWritten = this.#written.some((entry) => block.contains(entry.replace(/\/.*/, '')));
-    const addresses = AddressList.of([network]);
-    return hasWritten || this.#files.some(({ list }) => list.overlaps(addresses));
-  }
-
   /** Whether a list contains any address of a trusted proxy. */
   overlaps(addresses: AddressList): boolean {
     const lists = [AddressList.of(this.#written), ...this.#files.map(({ list }) => list)];
