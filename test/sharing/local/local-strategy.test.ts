@@ -4,13 +4,17 @@ import type { Policy } from '../../../src/algorithms/policy.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
+import { CounterMemory } from '../../../src/sharing/counter-map.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import type { Check, Reservation } from '../../../src/sharing/strategy.ts';
 import { check, release, strategyConformance } from '../../support/conformance/strategy.ts';
 
 const PER_MINUTE: Policy = { algorithm: 'fixed-window', limit: 3, windowMs: 60_000 };
 
-function setup(maxKeys: number): {
+function setup(
+  maxKeys: number,
+  memory?: CounterMemory,
+): {
   clock: VirtualClock;
   strategy: LocalStrategy;
   evicted: () => number;
@@ -18,7 +22,7 @@ function setup(maxKeys: number): {
   const clock = new VirtualClock(1_700_000_040_000); // the start of a minute
   let evicted = 0;
   const telemetry = { ...silentTelemetry, evicted: () => void evicted++ };
-  const strategy = new LocalStrategy({ clock, maxKeys, telemetry });
+  const strategy = new LocalStrategy({ clock, maxKeys, memory, telemetry });
   return { clock, strategy, evicted: () => evicted };
 }
 
@@ -72,6 +76,25 @@ describe('the local strategy', () => {
     for (let i = 0; i < 5_000; i++) send(strategy, check(PER_MINUTE));
     assert.equal(strategy.size, 1_000);
     assert.equal(evicted(), 4_000);
+  });
+
+  it('evicts counters that have grown beyond the memory for counters', async (t) => {
+    const { clock, strategy, evicted } = setup(100, new CounterMemory(10_000));
+    await strategy.start();
+    t.after(() => strategy.close());
+    const perHour: Policy = { algorithm: 'sliding-window', limit: 100, windowMs: 3_600_000 };
+    const checks = Array.from({ length: 10 }, () => check(perHour));
+    const sendRound = (): void => {
+      for (const c of checks) send(strategy, c);
+      clock.advance(30_000);
+    };
+
+    sendRound();
+    assert.equal(evicted(), 0);
+
+    // A sliding window stores the times of its requests, so each request makes its counter grow.
+    for (let round = 1; round < 100; round++) sendRound();
+    assert.ok(evicted() > 0);
   });
 
   it('keeps counters in use during a flood of new keys', () => {
