@@ -7,6 +7,7 @@ import type { Reply } from '../../../support/clients/http.ts';
 import { formatRequest, HttpConnection, request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
+import { startRawUpstream } from '../../../support/stand-ins/raw-upstream.ts';
 import type { Upstream } from '../../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -169,4 +170,35 @@ describe('LLM streams', { concurrency: true }, () => {
       async () => (await charged('shadow')) < 100 || undefined,
     );
   });
+});
+
+it('an LLM request with trailers reaches the server once, with its changed body', async () => {
+  // The body is too large to be written together with the header, but small enough to be collected.
+  const fields = { stream: true, prompt: 'x'.repeat(32_000) };
+  const body = JSON.stringify(fields);
+  const changedBody = JSON.stringify({ ...fields, stream_options: { include_usage: true } });
+  // An HTTP server would hide the bytes that follow the announced length of the body.
+  let received = '';
+  await using upstream = await startRawUpstream((socket) => {
+    socket.on('data', (chunk) => {
+      received += chunk;
+      if (received.includes(changedBody)) socket.end('HTTP/1.1 204 No Content\r\n\r\n');
+    });
+  });
+  await using app = await startInProcess({
+    upstreams: { llm: { servers: [upstream.url] } },
+    routes: [{ upstream: 'llm', limits: ['tokens'] }],
+    limits: { tokens: { key: 'global', rate: `${RATE}/1h`, cost: 'llm-tokens' } },
+  });
+
+  const reply = await request({
+    port: app.port,
+    method: 'POST',
+    path: '/v1/chat/completions',
+    headers: { 'Content-Type': 'application/json', 'Transfer-Encoding': 'chunked' },
+    body: `${body.length.toString(16)}\r\n${body}\r\n0\r\nX-Checksum: 1\r\n\r\n`,
+  });
+  assert.equal(reply.status, 204);
+  await eventually('the connection to the server is closed', () => upstream.sockets.size === 0);
+  assert.deepEqual(received.split('\r\n\r\n').slice(1), [changedBody]);
 });
