@@ -24,8 +24,14 @@ const TOKEN = 'the-token-for-forward-auth';
 const HOST = 'Host: example.com';
 const ORDERS = 'GET /api/orders HTTP/1.1';
 
-/** Lines of nginx's maximum length, together above the default of `server.maxHeaderBytes`. */
-const LARGE_FIELDS = ['A', 'B', 'C'].map((name) => `X-${name}: ${'x'.repeat(8_000)}`);
+/** Returns three header lines whose values have this length. */
+const fieldsOfLength = (length: number): string[] =>
+  ['A', 'B', 'C'].map((name) => `X-${name}: ${'x'.repeat(length)}`);
+
+/** These 18 kB exceed the 16 kB of Node.js and `server.maxHeaderBytes`, but pass every proxy. */
+const LARGE_FIELDS = fieldsOfLength(6_000);
+/** These lines have nginx's maximum length. A current Caddy answers their 24 kB with a 431. */
+const LARGEST_FIELDS = fieldsOfLength(8_000);
 
 /**
  * The header lines of requests with which a throttled client tries to reach `/api/*` of
@@ -75,6 +81,7 @@ const EVASIONS: readonly (readonly string[])[] = [
     ['Connection: Upgrade', 'Upgrade: websocket'],
     [`Origin: https://${'x'.repeat(7_000)}.example`],
     LARGE_FIELDS,
+    LARGEST_FIELDS,
     Array.from({ length: 500 }, (_, i) => `X-${i}: a`),
   ].map((fields) => [ORDERS, HOST, ...fields]),
 ];
