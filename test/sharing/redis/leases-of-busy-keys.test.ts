@@ -1,4 +1,7 @@
-/** Leases save checks of a busy key, and delay no request beyond the timeout. */
+/**
+ * Leases save checks of a busy key, delay no request beyond the timeout, and do not pile up while
+ * another limit makes requests ask Redis.
+ */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { FAR, isAllowed, play, request } from './short-history.ts';
@@ -25,4 +28,31 @@ describe('a busy key with leases', () => {
       );
     }
   });
+});
+
+describe('a busy key with leases, beside a second limit without leases', () => {
+  const leased = { algorithm: 'fixed-window', rate: '200/2s', lease: 'auto' };
+  const b = { rate: '100000/1m' };
+
+  /** Returns this many requests in each of six windows, at even intervals. */
+  const steady = (perWindow: number) =>
+    Array.from({ length: 6 * perWindow }, (_, i) => request(2_000 + (i * 2_000) / perWindow, 0));
+
+  it('gets its whole limit, because it takes no lease that it cannot use', async () => {
+    const { requests } = await play(leased, steady(190), { limits: { a: leased, b } });
+    assert.equal(requests.filter((played) => !isAllowed(played)).length, 0);
+  });
+
+  // In a Cluster, each limit has a call of its own, because the keys are in different slots.
+  for (const nodes of [1, 3]) {
+    it(`is served again after one burst, with ${nodes} Redis nodes`, async () => {
+      const limits = { a: { ...leased, wait: '1s' }, b: { ...b, key: 'global' } };
+      const burst = Array.from({ length: 150 }, () => request(4_100, 0));
+      const { requests } = await play(leased, [...steady(120), ...burst], { limits, nodes });
+
+      const denied = requests.filter((played) => !isAllowed(played));
+      assert.notEqual(denied.length, 0);
+      assert.equal(denied.filter(({ sentAt }) => sentAt >= 8_000).length, 0);
+    });
+  }
 });
