@@ -79,6 +79,61 @@ describe('checks that time out, and that Redis runs when it wakes', () => {
   });
 });
 
+describe('leased units that are returned after the clock of Redis was set back', () => {
+  const limit = { rate: '269/2s', lease: 'auto' };
+  const history = withOnlySteadyClient({
+    ...WITH_REDIS,
+    seed: 429,
+    instances: 2,
+    limits: { a: { ...limit, algorithm: 'fixed-window', wait: '1s' }, b: limit },
+    events: [{ at: 4_907, do: 'set redis clock', node: 0, by: -1_000 }, ...requests(0, 10_000, 1)],
+  });
+  assert.ok(history);
+
+  it('may each cost a steady client one request, but no more', async () => {
+    const played = await playHistory(history);
+    assert.deepEqual(checkSteadyClient(history, played), []);
+
+    for (const instance of played.instances) instance.returnedLeases.length = 0;
+    played.instances[0]?.returnedLeases.push({ limit: 'b', at: 5_000, units: 1 });
+    assert.match(checkSteadyClient(history, played).join(), /^b .* is denied 1 times/);
+  });
+
+  it('explain no denial after they have expired', async () => {
+    const played = await playHistory(history);
+    const delayed = played.requests.map((request) => ({
+      ...request,
+      sentAt: request.sentAt + 200,
+    }));
+    assert.match(checkSteadyClient(history, { ...played, requests: delayed }).join(), /is denied/);
+  });
+});
+
+describe('a token bucket with a burst of 1, behind a network with jitter', () => {
+  const historyWith = (burst: number) =>
+    withOnlySteadyClient({
+      ...WITH_REDIS,
+      seed: 1_054,
+      instances: 2,
+      delays: { minMs: 0.3, maxMs: 3, slowShare: 0.02, slowMs: 10 },
+      limits: { a: { algorithm: 'token-bucket', rate: '235/1s', burst } },
+      events: requests(0, 10_000, 1),
+    });
+
+  it('serves a steady client that leaves room for the jitter', async () => {
+    const history = historyWith(1);
+    assert.ok(history);
+    assert.deepEqual(checkSteadyClient(history, await playHistory(history)), []);
+  });
+
+  it('gets the full load of a steady client once its burst absorbs the jitter', async () => {
+    const history = historyWith(4);
+    assert.ok(history);
+    assert.equal(history.events.length, historyWith(235)?.events.length);
+    assert.deepEqual(checkSteadyClient(history, await playHistory(history)), []);
+  });
+});
+
 describe('a leader that crashes while its backup is cut off', () => {
   /** The key of this client has instance 0 as its leader, and instance 2 as its backup. */
   const ofClient = (events: HistoryEvent[]) => events.map((event) => ({ ...event, client: 2 }));

@@ -52,6 +52,8 @@ export class Instance {
   isReady = false;
   /** The number of charges that it has reported as uncertain. */
   uncertainCharges = 0;
+  /** The unused leased units that it has returned to the store, with the time of the history. */
+  readonly returnedLeases: { limit: string; at: number; units: number }[] = [];
   #limits: LimitSet;
   #reconnected: (node: string) => void = () => {};
   /** Nodes to which it has tried to connect. */
@@ -85,6 +87,10 @@ export class Instance {
           ...silentTelemetry,
           uncertainCharges: (_reason, count) => {
             this.uncertainCharges += count;
+          },
+          leaseUnits: (limit, result, units) => {
+            if (result !== 'returned') return;
+            this.returnedLeases.push({ limit, at: world.clock.monotonic(), units });
           },
         },
         logger,
