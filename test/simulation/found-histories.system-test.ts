@@ -1,10 +1,12 @@
 /** Histories that random seeds have found, as plain data that does not depend on the drawing. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { checkFailover } from '../support/simulator/check-failover.ts';
 import { checkFleet } from '../support/simulator/check-fleet.ts';
 import { checkHistory } from '../support/simulator/check-history.ts';
 import { isAllowed } from '../support/simulator/check-quota.ts';
 import { checkData } from '../support/simulator/data-scenario.ts';
+import { CLIENTS, EPOCH, NODES } from '../support/simulator/draw-failover.ts';
 import { drawPartition, HEALING_MS } from '../support/simulator/draw-fleet.ts';
 import type { History, HistoryEvent } from '../support/simulator/history.ts';
 import { configOfHistory } from '../support/simulator/history.ts';
@@ -131,6 +133,44 @@ describe('a token bucket with a burst of 1, behind a network with jitter', () =>
     assert.ok(history);
     assert.equal(history.events.length, historyWith(235)?.events.length);
     assert.deepEqual(checkSteadyClient(history, await playHistory(history)), []);
+  });
+});
+
+describe('instances that join a recovery just after its timer has ended', () => {
+  const instances = 24;
+  /** The requests go to one instance after the other. */
+  const flood = (from: number, count: number) =>
+    Array.from({ length: count }, (_, i): HistoryEvent => {
+      return { at: from + 5 * i, do: 'request', on: i % instances, client: CLIENTS.spreadFlood };
+    });
+  const history: History = {
+    seed: 965,
+    instances,
+    nodes: NODES,
+    delays,
+    epoch: EPOCH,
+    limits: { a: { rate: '100/10s' } },
+    events: [
+      { at: 12_000, do: 'takeover', node: 0, after: 'crash', ms: 3_099, lag: 0 },
+      ...flood(12_010, 105),
+      { at: 15_282, do: 'request', on: 2, client: CLIENTS.job },
+      ...flood(16_790, instances),
+    ],
+    restMs: 2_000,
+  };
+
+  it('let a flood get their requests of the outage again, but no more', async () => {
+    const played = await playHistory(history);
+    const allowed = played.requests.filter(
+      (request) => request.client === CLIENTS.spreadFlood && isAllowed(request),
+    );
+    // Three instances are late, and each of them has allowed four requests in the outage.
+    assert.equal(allowed.length, 112);
+    assert.deepEqual(checkFailover(history, played), []);
+
+    const withOneMore = [...played.requests, ...allowed.slice(-1)];
+    const violations = checkFailover(history, { ...played, requests: withOneMore });
+    assert.match(violations.join(), /more than 112 units .* of a failover/);
   });
 });
 

@@ -14,12 +14,15 @@ import { violationsOfUsage } from './check-usage.ts';
 import { CLIENTS, endOf, NODES } from './draw-failover.ts';
 import type { Disturbance, History } from './history.ts';
 import { TIMEOUT_MS } from './history.ts';
+import type { Instance } from './instance.ts';
 import type { PlayedHistory, PlayedRequest } from './play-history.ts';
 
 type Rate = LimitConfig['rates'][number];
 
 /** The published time until all instances treat clients as before a failure. */
 const RECOVERY_MS = 3_000;
+/** The published duration of the timer that ends a recovery. */
+const TIMER_MS = 1_500;
 /** The time in which a check reaches a Redis that works, and its reply returns. */
 const TRANSIT_MS = 5;
 /** A substitute lets known units expire evenly from at most this long before its first use. */
@@ -70,6 +73,7 @@ class Client {
   readonly #requests: readonly PlayedRequest[];
   readonly #allowed: readonly PlayedRequest[];
   readonly #reads: PlayedHistory['reads'];
+  readonly #fleet: readonly Instance[];
 
   constructor({ instances, events }: History, played: PlayedHistory, number: number) {
     const limit = played.configs[0]?.config.limits.get('a');
@@ -87,6 +91,7 @@ class Client {
     this.#requests = played.requests.filter(({ client }) => client === number);
     this.#allowed = this.#requests.filter(isAllowed);
     this.#reads = played.reads.filter(({ client }) => client === number);
+    this.#fleet = played.instances;
   }
 
   /** Finds a decision that took longer than one timeout for the node and one for the substitute. */
@@ -119,6 +124,7 @@ class Client {
       this.#unansweredUnits(failover),
       this.#unitsExpiredEarly(failover),
       this.#unreplicatedUnits(failover),
+      this.#unitsOfLateInstances(failover),
     ]);
     return this.#excessOver(1, units, 'of a failover');
   }
@@ -267,6 +273,30 @@ class Client {
       return fallbacks.size > 0 && (isInTransit || decidedAt - sentAt >= TIMEOUT_MS - 1);
     });
     return sumOfCosts(unanswered);
+  }
+
+  /**
+   * Returns the units that the client gets twice because instances join the recovery only after its
+   * timer has ended. The real counter lacks the units of their fallbacks until their own timer
+   * ends, and gives these units out again if the client asks another instance meanwhile.
+   */
+  #unitsOfLateInstances(failover: Disturbance): number {
+    const end = endOf(failover);
+    const joins = this.#fleet.flatMap((instance) => {
+      const at = instance.links[0]?.joinTimes.find((time) => time >= end);
+      return at === undefined || at > end + RECOVERY_MS ? [] : { instance, at };
+    });
+    const timerEndsAt = Math.min(...joins.map(({ at }) => at)) + TIMER_MS;
+    const lateJoins = joins.filter(({ at }) => at >= timerEndsAt);
+    const deliveredAt = Math.max(...lateJoins.map(({ at }) => at)) + TIMER_MS;
+
+    const missing = this.#allowed.filter(({ instance, fallbacks }) => {
+      return fallbacks.size > 0 && lateJoins.some((join) => join.instance === instance);
+    });
+    const allowedMeanwhile = this.#allowed.filter(({ sentAt, fallbacks }) => {
+      return fallbacks.size === 0 && sentAt >= end && sentAt < deliveredAt;
+    });
+    return Math.min(sumOfUnits(missing), sumOfUnits(allowedMeanwhile));
   }
 
   /** Returns the units that the replica lacks. */

@@ -32,6 +32,8 @@ export interface RedisLinkOptions {
 export class RedisLink {
   /** The number of scripts that were sent. */
   calls = 0;
+  /** The times at which the node has run the script by which the instance joins a recovery. */
+  readonly joinTimes: number[] = [];
   /** The name of the node as the instance knows it, which is outdated after a takeover. */
   nodeName: string;
   /** The name of the node to which the next attempt connects. */
@@ -189,6 +191,7 @@ export class RedisLink {
     const { world, node, instance } = this.#options;
     try {
       const reply = node.data.run(script, keys, args);
+      if (script.name === 'recover') this.joinTimes.push(world.clock.monotonic());
       if (world.isTraced) {
         const call = `${script.name} ${keys.join(' ')} [${args.join(' ')}]`;
         world.trace(`${node.name} < ${instance}: ${call} -> ${JSON.stringify(reply)}`);
