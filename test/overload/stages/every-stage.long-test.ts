@@ -37,7 +37,7 @@ const BOUNDS_OF_LONG_FLOOD: Bounds = { ...BOUNDS, inputMiB: 256, growthMiB: 96 }
 
 /**
  * This flood may delay the visitor, but has to keep all other bounds. See "A hostile program at the
- * address of a listed peer" in docs/reference/edge-cases.md.
+ * address of a listed peer" in test/edge-cases.md.
  */
 const DOCUMENTED_STALL = 'peers at a listed address / after the greeting / small frames';
 
