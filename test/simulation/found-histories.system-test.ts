@@ -111,6 +111,29 @@ describe('leased units that are returned after the clock of Redis was set back',
   });
 });
 
+describe('a small limit whose client uses three instances in turn', () => {
+  it('denies no request within the limit after Redis has restarted empty', async () => {
+    const played = await playHistory({
+      ...WITH_REDIS,
+      // With this seed, the instance that has dated a unit too late is the first to restore.
+      seed: 910_000,
+      delays: { minMs: 0.3, maxMs: 3, slowShare: 0.02, slowMs: 10 },
+      limits: { a: { rate: '4/10s' } },
+      events: [
+        ...requests(0, 5_902, 1),
+        ...requests(2, 9_027, 1),
+        { at: 11_402, do: 'redis crashes', node: 0, ms: 250, losesData: true },
+        ...requests(1, 12_152, 1),
+        ...requests(0, 15_277, 1),
+        ...requests(2, 18_402, 1),
+      ],
+      restMs: 500,
+    });
+
+    assert.deepEqual(played.requests.map(isAllowed), [true, true, true, true, true]);
+  });
+});
+
 describe('a token bucket with a burst of 1, behind a network with jitter', () => {
   const historyWith = (burst: number) =>
     withOnlySteadyClient({
