@@ -38,13 +38,14 @@ describe('a busy key with leases, beside a second limit without leases', () => {
   const steady = (perWindow: number) =>
     Array.from({ length: 6 * perWindow }, (_, i) => request(2_000 + (i * 2_000) / perWindow, 0));
 
-  it('gets its whole limit, because it takes no lease that it cannot use', async () => {
-    const { requests } = await play(leased, steady(190), { limits: { a: leased, b } });
-    assert.equal(requests.filter((played) => !isAllowed(played)).length, 0);
-  });
-
   // In a Cluster, each limit has a call of its own, because the keys are in different slots.
   for (const nodes of [1, 3]) {
+    it(`gets its whole limit, with ${nodes} Redis nodes`, async () => {
+      const limits = { a: leased, b: { ...b, key: 'global' } };
+      const { requests } = await play(leased, steady(190), { limits, nodes });
+      assert.equal(requests.filter((played) => !isAllowed(played)).length, 0);
+    });
+
     it(`is served again after one burst, with ${nodes} Redis nodes`, async () => {
       const limits = { a: { ...leased, wait: '1s' }, b: { ...b, key: 'global' } };
       const burst = Array.from({ length: 150 }, () => request(4_100, 0));
