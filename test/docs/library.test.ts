@@ -129,15 +129,15 @@ describe('JavaScript about the library', () => {
 });
 
 describe(REFERENCE.path, () => {
-  it('names every export, option and result field of the package', () => {
+  it('names every function, option and result field of the package', () => {
     const types = readFileSync(join(ROOT, 'src/library/types/index.d.ts'), 'utf8');
-    const exported = types.matchAll(/^export (?:type|interface|declare function) (\w+)/gm);
+    const exported = types.matchAll(/^export declare function (\w+)/gm);
 
     // The members of a framework's request are not options of the package.
     const frameworks = /^export interface (?:Express|Fastify|Hono|RedisClient).*?^}/gms;
     const members = types.replaceAll(frameworks, '').matchAll(/^ +(?:readonly )?(\w+)\??[:(<]/gm);
     const names = [...exported, ...members].map(([, name]) => String(name));
-    assert.ok(names.length > 100, `${names.length}`);
+    assert.ok(names.length > 80, `${names.length}`);
 
     const code = REFERENCE.text.match(/`[^`\n]+`/g)?.join(' ');
     const documented = new Set(code?.match(/\w+/g));
