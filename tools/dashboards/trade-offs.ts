@@ -49,7 +49,7 @@ const MISSED_DENIALS =
 
 const DECISION_TIME =
   'How long Sluice takes to check a request against its limits. The hop through the proxy ' +
-  'comes on top, with every strategy.';
+  'comes on top, with every strategy. Times above 1 second appear as 1 second.';
 
 export const tradeOffs: Board = {
   uid: 'sluice-trade-offs',
