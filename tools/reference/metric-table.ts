@@ -3,15 +3,15 @@ import { code, sentence, table } from './markdown.ts';
 
 const DECLARATION = /^# HELP (\S+) (.*)\n# TYPE \1 (\S+)$/gm;
 
-/** Returns a table of the metrics whose names start with one of the prefixes, sorted by name. */
-export function metricTable(exposition: string, prefixes: readonly string[]): string {
+/** Returns a table of the metrics whose names start with the prefix, sorted by name. */
+export function metricTable(exposition: string, prefix: string): string {
   const rows = [...exposition.matchAll(DECLARATION)]
     .map(([, name = '', help = '', type = '']) => ({ name, help, type }))
-    .filter(({ name }) => prefixes.some((prefix) => name.startsWith(prefix)))
+    .filter(({ name }) => name.startsWith(prefix))
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map(({ name, help, type }) => {
       const labels = labelsOf(name, exposition).map(code).join(', ');
-      return [code(name), type, labels, sentence(help)];
+      return [code(name), type, labels, sentence(help.replace(/^Total number of /, ''))];
     });
   return table(['metric', 'type', 'labels', 'meaning'], rows);
 }

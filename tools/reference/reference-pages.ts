@@ -1,6 +1,7 @@
 /**
  * The pages of the reference with parts that come from the code. The invisible link definitions
  * `[name-start]: #` and `[name-end]: #` enclose each generated part. The rest is written by hand.
+ * The OpenAPI document of the admin API is generated as a whole.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -28,18 +29,14 @@ export interface ReferencePage {
 export async function referencePages(): Promise<ReferencePage[]> {
   const { exposition, openApi } = await inspectInstance();
   const rules = readFileSync(join(ROOT, 'helm/sluice/rules/sluice.rules.yaml'), 'utf8');
-  // Other systems lack some metrics of a process, so they leave that table as it is.
-  const processMetrics = process.platform === 'linux' && {
-    'process-metrics': metricTable(exposition, ['process_', 'nodejs_']),
-  };
 
   return [
     pageWith('docs/reference/configuration.md', settingSections()),
     pageWith('docs/reference/command-line.md', { commands: commandSections() }),
     pageWith('docs/reference/admin-api.md', { routes: adminRouteTable(openApi) }),
+    { path: 'docs/reference/openapi.json', text: `${JSON.stringify(openApi, null, 2)}\n` },
     pageWith('docs/reference/metrics.md', {
-      'sluice-metrics': metricTable(exposition, ['sluice_']),
-      ...processMetrics,
+      'sluice-metrics': metricTable(exposition, 'sluice_'),
       alerts: alertTable(rules),
       thresholds: thresholdTable(),
     }),
