@@ -121,8 +121,8 @@ describe('links in the documentation', () => {
     );
   });
 
-  it('in the list of all pages include every page', () => {
-    const list = 'docs/all-pages.md';
+  it('in the index include every page', () => {
+    const list = 'docs/README.md';
     const listed = readPage(list).links.map(({ target }) => target.split('#')[0]);
     const missing = allPages()
       .map(({ path }) => path)

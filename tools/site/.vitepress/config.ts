@@ -55,7 +55,6 @@ export default withMermaid({
     nav: [
       { text: 'Documentation', link: '/docs/' },
       { text: 'Tutorial', link: '/docs/tutorial/' },
-      { text: 'All pages', link: '/docs/all-pages' },
       { text: 'Changelog', link: '/CHANGELOG' },
     ],
     sidebar: readSidebar(),
@@ -88,14 +87,17 @@ export default withMermaid({
   },
 });
 
-/** Renders a page for the search. Pages for contributors would crowd out the answers for users. */
+/**
+ * Renders a page for the search. Pages for contributors would crowd out the answers for users, but
+ * operators look for the rare cases by their symptoms.
+ */
 function searchableHtml(
   source: string,
   page: { relativePath: string },
   markdown: { render(source: string, page: object): string },
 ): string {
   const path = page.relativePath;
-  const isForUsers = path.startsWith('docs/') && !path.startsWith('docs/contributing/');
+  const isForUsers = path.startsWith('docs/') || path === 'test/edge-cases.md';
   return isForUsers ? markdown.render(source, page) : '';
 }
 

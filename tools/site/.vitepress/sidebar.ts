@@ -1,4 +1,4 @@
-/** Takes the navigation of the site from the table of contents in docs/all-pages.md. */
+/** Takes the navigation of the site from the table of contents in docs/README.md. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DefaultTheme } from 'vitepress';
@@ -9,7 +9,7 @@ const LISTED_PAGE = /^\| \[(?<title>.+?)\]\((?<path>[\w/-]+\.md)\)/gm;
 
 /** Returns a group for each section of the table of contents, with the pages of its table. */
 export function readSidebar(): DefaultTheme.SidebarItem[] {
-  const contents = readFileSync(join(ROOT, 'docs/all-pages.md'), 'utf8');
+  const contents = readFileSync(join(ROOT, 'docs/README.md'), 'utf8');
   const [_introduction, ...sections] = contents.split(/^## /m);
 
   return sections.map((section) => ({
