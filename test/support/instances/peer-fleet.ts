@@ -315,7 +315,7 @@ export interface BoundOf {
   readonly delayMs: number;
 }
 
-/** The most that a window may allow above the limit: the formula of docs/concepts/sharing.md. */
+/** The most that a window may allow above the limit, by src/extensions/peers/protocols.md. */
 export function mostExcess({
   sharing,
   instances,

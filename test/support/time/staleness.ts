@@ -18,7 +18,8 @@ const GOSSIP_TAIL = 4;
 
 /**
  * The time in milliseconds until all instances know a count if no message is lost, as in
- * docs/concepts/sharing.md. The rounds of gossip are log(N) / log(fanout + 1) + ln(N) / fanout + 1
+ * src/extensions/peers/protocols.md. The rounds of gossip are
+ * log(N) / log(fanout + 1) + ln(N) / fanout + 1
  * (B. Pittel, On Spreading a Rumor, 1987, for several peers).
  */
 export function staleness({ sharing, instances, intervalMs, delayMs }: Spread): number {

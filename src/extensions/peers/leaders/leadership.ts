@@ -73,7 +73,7 @@ const WARNING_MS = 60_000;
 /**
  * All instances rank the candidates for each partition by rendezvous hashing. The first claims the
  * partition from its leader, and the second is the backup. An instance decides on a partition only
- * after its {@link Claim} has succeeded. docs/contributing/peer-protocols.md draws the protocol.
+ * after its {@link Claim} has succeeded. src/extensions/peers/protocols.md draws the protocol.
  *
  * While all instances reach each other, a partition has at most one leader, whatever candidates
  * each of them sees. In a network partition, that only holds with candidates from etcd.

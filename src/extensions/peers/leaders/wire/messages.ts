@@ -1,6 +1,6 @@
 /**
  * The messages with which instances agree on leaders and move counters, and their validation.
- * docs/contributing/peer-protocols.md outlines the protocol. Checks travel as calls
+ * src/extensions/peers/protocols.md outlines the protocol. Checks travel as calls
  * (`peer-calls.ts`).
  *
  * In a handover, a new instance sends `report`, and gets a copy of the counters with `replicate`.
