@@ -1,5 +1,6 @@
 /**
- * Updates the table of the lab in docs/concepts/simulator.md, and draws the charts of that page.
+ * Updates the table of the lab in docs/guides/compare-sharing-strategies.md, and draws the
+ * charts of that page.
  *
  * The table takes too long for a test. This script therefore also saves the output of the lab with
  * its few default runs, from which a test notices that the results have changed.
@@ -11,7 +12,7 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 
 const LAB = join(import.meta.dirname, 'main.ts');
-const PAGE = 'docs/concepts/simulator.md';
+const PAGE = 'docs/guides/compare-sharing-strategies.md';
 /** Captures the command of the table, and its number of runs. */
 const BLOCK = /^(```console\n\$ npm run -s lab -- --runs (\d+)\n).*?^```$/ms;
 
