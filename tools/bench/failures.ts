@@ -1,5 +1,5 @@
 /**
- * Measures how exact limits are during failures, for docs/concepts/benchmarks.md: three instances
+ * Measures how exact limits are during failures, for tools/bench/more-results.md: three instances
  * with a real Redis and etcd, and clients that always want more than their limit.
  *
  * Prints a Markdown table to stdout and progress to stderr, and exits with 1 if a measurement

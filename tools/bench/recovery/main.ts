@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- recovery`: measures how Sluice recovers from a fault of Redis, for
- * docs/concepts/benchmarks.md. The README of the benchmarks describes the method.
+ * tools/bench/more-results.md. The README of the benchmarks describes the method.
  *
  * Prints a Markdown table to stdout and progress to stderr. Needs an otherwise idle machine. Exits
  * with 1 if a run is invalid, because it had fallbacks before its fault.
