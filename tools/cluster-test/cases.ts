@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { VALUES } from '../../test/support/docs/main-path.ts';
 import type { Case } from './case.ts';
 import { GATEWAY_CASES } from './gateway-cases.ts';
-import { DEPLOY, REDIS_OPERATIONS, ROTATE } from './guide.ts';
+import { DEPLOY, REDIS, ROTATE } from './guide.ts';
 import {
   deployOnKubernetes,
   makeRedisHighlyAvailable,
@@ -197,7 +197,7 @@ export const CASES: readonly Case[] = [
         .map((node) => node.slice(0, node.indexOf(' ')))
         .find((id) => !replicas.some((replica) => replica.includes(id)));
       assert.ok(primaryId, nodes.join('\n'));
-      const steps = `PRIMARY_ID=$1 FAILED_ID=$2\n${REDIS_OPERATIONS.block('cluster replicate')}`;
+      const steps = `PRIMARY_ID=$1 FAILED_ID=$2\n${REDIS.block('cluster replicate')}`;
       await sandbox.run(steps, [primaryId, failedId]);
 
       await waitForRedisPods(release);

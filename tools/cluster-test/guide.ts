@@ -31,5 +31,4 @@ export const REDIS = new Guide(MAIN_PATH.redis);
 export const DEPLOY = new Guide(MAIN_PATH.deploy);
 export const MONITOR = new Guide(MAIN_PATH.monitor);
 export const ROLL_OUT = new Guide(MAIN_PATH.rollOut);
-export const REDIS_OPERATIONS = new Guide('docs/guides/run-redis-cluster-on-kubernetes.md');
 export const ROTATE = new Guide('docs/guides/rotate-secrets.md');
