@@ -122,6 +122,9 @@ describe('alerts and recording rules', () => {
       'The limit is exceeded',
       'Traffic has jumped',
       'A pod is not ready',
+      'Redis is full',
+      'Block a client without Redis',
+      'Other symptoms',
     ]);
   });
 
