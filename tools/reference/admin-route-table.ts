@@ -10,8 +10,9 @@ interface Operation {
   readonly security: Security;
 }
 
-/** The parts of an OpenAPI document that the table needs. */
+/** The parts of an OpenAPI document that the reference needs. */
 export interface OpenApi {
+  readonly info: { readonly version: string };
   /** The operations by path and method. */
   readonly paths: Readonly<Record<string, Readonly<Record<string, Operation>>>>;
 }

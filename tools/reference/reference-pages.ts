@@ -5,6 +5,8 @@
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import manifest from '../../package.json' with { type: 'json' };
+import type { OpenApi } from './admin-route-table.ts';
 import { adminRouteTable } from './admin-route-table.ts';
 import { alertTable, thresholdTable } from './alert-table.ts';
 import { commandSections } from './command-sections.ts';
@@ -34,7 +36,7 @@ export async function referencePages(): Promise<ReferencePage[]> {
     pageWith('docs/reference/configuration.md', settingSections()),
     pageWith('docs/reference/command-line.md', { commands: commandSections() }),
     pageWith('docs/reference/admin-api.md', { routes: adminRouteTable(openApi) }),
-    { path: 'docs/reference/openapi.json', text: `${JSON.stringify(openApi, null, 2)}\n` },
+    { path: 'docs/reference/openapi.json', text: openApiDocument(openApi) },
     pageWith('docs/reference/metrics.md', {
       'sluice-metrics': metricTable(exposition, 'sluice_'),
       alerts: alertTable(rules),
@@ -45,6 +47,12 @@ export async function referencePages(): Promise<ReferencePage[]> {
       'program-errors': programErrorTable(),
     }),
   ];
+}
+
+/** Formats the document with the version of the package, which the inspected instance lacks. */
+function openApiDocument(openApi: OpenApi): string {
+  const info = { ...openApi.info, version: manifest.version };
+  return `${JSON.stringify({ ...openApi, info }, null, 2)}\n`;
 }
 
 /** Reads a page, and replaces its generated parts, which are given by their marker names. */

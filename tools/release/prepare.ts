@@ -23,6 +23,7 @@ if (!changelog.includes('## [Unreleased]\n'))
   throw new Error('CHANGELOG.md has no section "## [Unreleased]" with the changes of this version');
 
 edit('helm/sluice/Chart.yaml', /^(version|appVersion): .*$/gm, `$1: ${version}`);
+edit('docs/reference/openapi.json', /^( {4}"version"): ".*"/gm, `$1: "${version}"`);
 edit(
   'CHANGELOG.md',
   /^## \[Unreleased\]$/gm,
