@@ -5,7 +5,13 @@ import manifest from '../../package.json' with { type: 'json' };
 import { commandLine } from '../../src/cli/command-line.ts';
 import { code, sentence, table } from './markdown.ts';
 
-/** Returns one section for each command. */
+/** Ends the description of each command that calls the admin API with a token. */
+const TOKEN_NOTE = ' (authenticates with SLUICE_ADMIN_TOKEN)';
+
+/**
+ * Returns one section for each command. The sections of the commands that call the admin API omit
+ * the token and `--admin`, which the page explains once.
+ */
 export function commandSections(): string {
   const { commands } = commandLine(manifest.version, () => assert.fail('no command is run'));
   return commands.map((command) => commandSection(command, 'sluice')).join('\n\n');
@@ -14,13 +20,19 @@ export function commandSections(): string {
 function commandSection(command: Command, parent: string): string {
   const name = `${parent} ${command.name()}`;
   const usage = ['```text', `${name} ${command.usage()}`, '```'].join('\n');
-  const paragraphs = [`### ${code(name)}`, sentence(command.description()), usage];
+  const description = command.description().replace(TOKEN_NOTE, '');
+  const paragraphs = [`### ${code(name)}`, sentence(description), usage];
+
+  const callsAdminApi = [command, command.parent].some((each) =>
+    each?.description().endsWith(TOKEN_NOTE),
+  );
+  const options = command.options.filter(({ long }) => !callsAdminApi || long !== '--admin');
 
   const rows = [
     ...command.registeredArguments
       .filter(({ description }) => description !== '')
       .map((argument) => [code(argument.name()), sentence(argument.description)]),
-    ...command.options.map((option) => [code(option.flags), describeOption(option)]),
+    ...options.map((option) => [code(option.flags), describeOption(option)]),
   ];
   if (rows.length > 0) paragraphs.push(table(['option', 'description'], rows));
   for (const subcommand of command.commands) paragraphs.push(commandSection(subcommand, name));
