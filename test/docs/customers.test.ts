@@ -60,24 +60,6 @@ describe('the pages on customers', () => {
       [10, 0],
     );
   });
-
-  it('CDN in front: counts by the address that the CDN names, but no others', async () => {
-    const statusesBehind = async (trusted: string): Promise<number[]> => {
-      const change = (text: string): string =>
-        text.replace('10.0.0.0/24', trusted).replace('300/1m', '1/1m');
-      await using app = await start('CDN in front', change);
-      const statuses: number[] = [];
-      for (const client of ['192.0.2.1', '192.0.2.2', '192.0.2.2', '2001:db8::1', '2001:db8::2']) {
-        statuses.push(
-          (await get(app, { 'CF-Connecting-IP': client, 'X-Forwarded-For': '198.51.100.7' }))
-            .status,
-        );
-      }
-      return statuses;
-    };
-    assert.deepEqual(await statusesBehind('127.0.0.1'), [200, 200, 429, 200, 429]);
-    assert.deepEqual(await statusesBehind('10.0.0.0/24'), [200, 429, 429, 429, 429]);
-  });
 });
 
 after(() => {

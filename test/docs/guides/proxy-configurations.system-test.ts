@@ -122,6 +122,21 @@ describe('the guides to proxying, routes, HTTPS and the client address', () => {
     assert.equal(await statusFrom('192.0.2.2'), 200);
   });
 
+  it('Behind a CDN: counts by the address that the CDN names, but no others', async () => {
+    const recipe = readRecipe('If a CDN is in front', CLIENT_ADDRESS).replace('100/1m', '1/1m');
+    const statusesBehind = async (trusted: string): Promise<number[]> => {
+      await using app = await start(recipe.replace('10.0.0.0/24', trusted));
+      const statuses: number[] = [];
+      for (const client of ['192.0.2.1', '192.0.2.2', '192.0.2.2', '2001:db8::1', '2001:db8::2']) {
+        const headers = { 'CF-Connecting-IP': client, 'X-Forwarded-For': '198.51.100.7' };
+        statuses.push((await request({ port: app.port, headers })).status);
+      }
+      return statuses;
+    };
+    assert.deepEqual(await statusesBehind('127.0.0.1'), [200, 200, 429, 200, 429]);
+    assert.deepEqual(await statusesBehind('10.0.0.0/24'), [200, 429, 429, 429, 429]);
+  });
+
   it('Kong: counts a request without an API key by its IP address', async () => {
     const { limits } = parse(readRecipe('Kong', MIGRATION, 'yaml partial')) as { limits: object };
     await using app = await startInProcess({
