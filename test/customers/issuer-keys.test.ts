@@ -41,6 +41,19 @@ test('any other failure of the jwks URL is logged with its status', async (t) =>
   assert.deepEqual(await reasonsFor(t, 204, { location: '/keys' }), ['status 204 instead of 200']);
 });
 
+test('a timeout at one of several IP addresses is logged with its remedy', async (t) => {
+  const cause = new AggregateError([
+    new Error('connect ETIMEDOUT 192.0.2.1:443'),
+    new Error('connect ENETUNREACH 2001:db8::1:443'),
+  ]);
+  t.mock.method(globalThis, 'fetch', () =>
+    Promise.reject(new TypeError('fetch failed', { cause })),
+  );
+
+  const reasons = (await reasonsFor(t, 200)).join();
+  assert.match(reasons, /ETIMEDOUT.*--network-family-autoselection-attempt-timeout=1000/);
+});
+
 test('an invalid response from the jwks URL is not quoted', async (t) => {
   for (const body of ['hunter2', '{"keys":hunter2}', '"hunter2"', '{"keys":["hunter2"]}']) {
     const reasons = (await reasonsFor(t, 200, { body })).join();
