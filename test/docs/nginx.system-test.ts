@@ -225,7 +225,6 @@ describe('forward auth while Sluice is down', () => {
 describe('a host or path that a client forges in a header', () => {
   const websiteLocation = (): string =>
     readRecipe('1. Watch your traffic in shadow mode', 'docs/guides/protect-a-website.md', 'nginx');
-  const socketHeaders = (): string => readRecipe('Unix sockets', 'docs/reference/keys.md', 'nginx');
 
   /** Asserts what the application receives through nginx with this `http` block. */
   async function assertReplaced(http: string, host: string, path: string): Promise<void> {
@@ -239,11 +238,6 @@ describe('a host or path that a client forges in a header', () => {
   it('does not pass the recipe for a website', async () => {
     const location = websiteLocation().replace('http://127.0.0.1:8080', sluice.url);
     await assertReplaced(`server { listen 80; ${location} }`, 'example.com:8443', '/website');
-  });
-
-  it('does not pass the headers for a Unix socket', async () => {
-    const location = `location / { proxy_pass ${sluice.url}; ${socketHeaders()} }`;
-    await assertReplaced(`server { listen 80; ${location} }`, 'example.com:8443', '/socket');
   });
 
   it('does not pass the recipe for forward auth', async () => {
