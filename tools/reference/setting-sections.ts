@@ -26,10 +26,24 @@ const BLOCKS = [
 /** The groups whose settings are not listed, because they repeat those of a limit or a route. */
 const REPEATED_GROUPS = ['routes[].limits[].cost', 'routes[].limits[].otherwise'];
 
+/**
+ * The groups that have the same settings as an earlier group, with the path of that group. Such a
+ * group has one heading, which links to the earlier descriptions.
+ */
+const MODEL_GROUPS: Readonly<Record<string, string>> = {
+  'limits.<name>.cost.llm-price.defaultPrice': 'limits.<name>.cost.llm-price.prices[]',
+  'limits.<name>.overrides[]': 'limits.<name>.plans.<name>',
+  'redis.tls': 'upstreams.<name>.tls',
+  'etcd.tls': 'upstreams.<name>.tls',
+  'rateLimitService.xds.tls': 'upstreams.<name>.tls',
+};
+
 /** A setting that has a heading, with its path such as `upstreams.<name>.timeout`. */
 interface Entry {
   readonly path: string;
   readonly setting: Setting;
+  /** For a group: the paths of the settings that describe its own settings of the same name. */
+  readonly models?: readonly string[];
 }
 
 /** Returns the sections that describe all settings, by the names of their markers. */
@@ -42,10 +56,9 @@ export function settingSections(): Record<string, string> {
     assert(exists, `SETTING_LINKS has the unknown setting ${linked}`);
   }
 
-  const sections = [...Map.groupBy(entries, sectionNameOf)].map(([name, members]) => [
-    name,
-    members.map(describe).join('\n\n'),
-  ]);
+  const sections = [...Map.groupBy(withoutRepeats(entries), sectionNameOf)].map(
+    ([name, members]) => [name, members.map(describe).join('\n\n')],
+  );
   return Object.fromEntries(sections);
 }
 
@@ -62,8 +75,33 @@ function entriesOf(path: string, setting: Setting): Entry[] {
   const inner = Object.entries(group.settings).flatMap(([key, child]) =>
     entriesOf(`${prefix}.${key}`, child),
   );
+  if (prefix in MODEL_GROUPS) return [{ path: prefix, setting }, ...inner];
   // A group with a short form can be written as a value, so it is a setting itself.
   return group.short === undefined ? inner : [own, ...inner];
+}
+
+/** Replaces the settings that equal those of their group's model with links from that group. */
+function withoutRepeats(entries: readonly Entry[]): Entry[] {
+  const descriptions = new Map(entries.map(({ path, setting }) => [path, setting.description]));
+  const modelOf = ({ path, setting }: Entry): string | undefined => {
+    const group = groupOf(path);
+    if (!(group in MODEL_GROUPS)) return undefined;
+
+    const model = MODEL_GROUPS[group] + path.slice(group.length);
+    return descriptions.get(model) === setting.description ? model : undefined;
+  };
+
+  return entries
+    .filter((entry) => modelOf(entry) === undefined)
+    .map((entry) => {
+      const members = entries.filter(({ path }) => groupOf(path) === entry.path);
+      return { ...entry, models: members.flatMap((member) => modelOf(member) ?? []) };
+    });
+}
+
+/** Returns the path of the group that contains a setting, or an empty string at the top level. */
+function groupOf(path: string): string {
+  return path.split('.').slice(0, -1).join('.');
 }
 
 function sectionNameOf({ path }: Entry): string {
@@ -72,11 +110,23 @@ function sectionNameOf({ path }: Entry): string {
 }
 
 /** Returns a heading, which gives the setting an anchor, with its type, default and meaning. */
-function describe({ path, setting }: Entry): string {
+function describe({ path, setting, models = [] }: Entry): string {
   const page = SETTING_LINKS[path];
   const link = page === undefined ? '' : ` [Details](${posix.relative('docs/reference', page)})`;
   const facts = `*${settingType(setting)}*${defaultOf(setting)}`;
-  return [`### ${code(path)}`, facts, setting.description + link].join('\n\n');
+  const repeats =
+    models.length > 0 ? ` The settings of this block include ${linksTo(models)}.` : '';
+  return [`### ${code(path)}`, facts, setting.description + repeats + link].join('\n\n');
+}
+
+/** Lists settings by their last names, with links to their headings. */
+function linksTo(paths: readonly string[]): string {
+  const links = paths.map((path) => {
+    const name = path.slice(path.lastIndexOf('.') + 1);
+    const anchor = path.toLowerCase().replaceAll(/[^\w-]/g, '');
+    return `[${code(name)}](#${anchor})`;
+  });
+  return new Intl.ListFormat('en-GB').format(links);
 }
 
 function defaultOf(setting: Setting): string {

@@ -68,7 +68,7 @@ export const redisSettings = section(
     ),
     tls: section(
       { unset: 'off' },
-      'TLS settings. With sentinel, this block enables TLS. URLs enable it with rediss://.',
+      'TLS settings. With `sentinel`, this block enables TLS. URLs enable it with `rediss://`.',
       {
         ...tlsFiles('redis'),
         verify: flag(

@@ -173,11 +173,10 @@ export const routeSettings = section(
     ...rewriteSettings,
     maxBodyBytes: size(
       { min: 1, unset: 'default', examples: ['1GiB'] },
-      'Maximum size of a request body on this route and its alternative routes (`otherwise`). It ' +
-        'replaces `server.maxBodyBytes`, and can be larger or smaller. Prefer a small value for ' +
-        'the server and a larger one for the route, because clients can evade a smaller value: ' +
-        '`/login.json` may reach the handler of `/login` through another route. Default: ' +
-        '`server.maxBodyBytes`.',
+      'Maximum size of a request body on this route and its alternative routes (`otherwise`). ' +
+        'Use it to raise `server.maxBodyBytes`, which is the default. Clients can evade a ' +
+        'smaller value if they can reach the same handler through another route, such as ' +
+        '`/login` through `/login.json`.',
     ),
     requireCustomer: flag(
       { default: false },

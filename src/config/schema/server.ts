@@ -63,7 +63,8 @@ export const serverSettings = section(
     maxConnectionsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
       'Maximum number of connections from one IP address. It does not apply to trusted ' +
-        'proxies. Default: a quarter of `maxConnections`.',
+        'proxies. Default: a quarter of `maxConnections`, so four addresses can occupy all ' +
+        'connections. Lower it if clients connect to Sluice directly.',
     ),
     maxStreams: integer(
       { min: 1, unset: 'default', examples: [5_000] },
