@@ -240,6 +240,13 @@ describe('a host or path that a client forges in a header', () => {
     await assertReplaced(`server { listen 80; ${location} }`, 'example.com:8443', '/website');
   });
 
+  it('does not pass the recipe for an API', async () => {
+    const guide = 'docs/guides/roll-out-a-limit-behind-nginx.md';
+    const recipe = readRecipe('4. Switch nginx to Sluice', guide, 'nginx');
+    const location = recipe.replace('http://127.0.0.1:8080', sluice.url);
+    await assertReplaced(`server { listen 80; ${location} }`, 'example.com:8443', '/website');
+  });
+
   it('does not pass the recipe for forward auth', async () => {
     // A running Sluice would deny the request for its X-Original-URL.
     await assertReplaced(failingOpen(forwardAuth(await freePort())), 'example.com', '/');

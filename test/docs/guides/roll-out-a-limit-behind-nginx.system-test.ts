@@ -103,6 +103,7 @@ async function startMachine(settings: object) {
   await shell.run(`cd '${dir}'
     sudo() { "$@"; }
     ssh() { cat "$1.journal"; }
+    pgrep() { command '${requireServer('pgrep')}' "$@"; }
     jq() { command '${requireServer('jq')}' "$@"; }
     nginx() { command '${requireServer('nginx')}' ${nginxArgs.join(' ')} "$@" 2>&1; }
     sluice() {
@@ -153,7 +154,6 @@ async function upgrade(machine: Machine, standIn: string): Promise<ReadonlySet<n
   const [install, waitUntilReady] = restart?.split('\n') ?? [];
   assert.ok(reload && waitUntilReady);
   assert.match(install ?? '', /&& sudo systemctl restart sluice$/);
-  assert.match(await machine.run('command -v pgrep'), /pgrep/, 'install the package procps');
 
   const statuses = new Set<number>();
   let sent = 0;
