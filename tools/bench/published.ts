@@ -9,6 +9,7 @@ const ROOT = join(import.meta.dirname, '../..');
 export const PUBLISHED_FILES = {
   reports: join(ROOT, 'tools/bench/published.json'),
   page: join(ROOT, 'docs/concepts/benchmarks.md'),
+  moreResults: join(ROOT, 'tools/bench/more-results.md'),
   suite: join(ROOT, 'tools/bench/README.md'),
   chart: join(ROOT, 'docs/images/benchmark.svg'),
 };
@@ -16,7 +17,7 @@ export const PUBLISHED_FILES = {
 /** Invisible link definitions enclose the table of all scenarios in the suite's README. */
 const GENERATED = /(?<=^\[results-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[results-end\]: )/m;
 
-/** The same kind of markers encloses the small table of both loads in the page. */
+/** The same kind of markers encloses the small table of both loads in more-results.md. */
 const LOADS = /(?<=^\[loads-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[loads-end\]: )/m;
 
 /** Returns the published results in the order of the table. */
@@ -25,14 +26,14 @@ export function readPublished(): Report[] {
 }
 
 /**
- * Returns the text of the page with the table of both loads for these results.
+ * Returns the text of more-results.md with the table of both loads for these results.
  *
  * @throws Error if the page has lost the markers around its table.
  */
-export function pageWith(reports: readonly Report[]): string {
-  const page = readFileSync(PUBLISHED_FILES.page, 'utf8');
+export function moreResultsWith(reports: readonly Report[]): string {
+  const page = readFileSync(PUBLISHED_FILES.moreResults, 'utf8');
   if (!LOADS.test(page)) {
-    throw new Error(`${PUBLISHED_FILES.page} needs [loads-start] and [loads-end]`);
+    throw new Error(`${PUBLISHED_FILES.moreResults} needs [loads-start] and [loads-end]`);
   }
   return withLoads(page, formatLoads(reports));
 }

@@ -1,6 +1,6 @@
 /**
  * Measures the cost of a check and the memory of a key in Redis, and prints the table of
- * docs/concepts/benchmarks.md. Run: `npm run bench -- redis-sizing`.
+ * tools/bench/more-results.md. Run: `npm run bench -- redis-sizing`.
  */
 
 import { Command } from 'commander';

@@ -3,7 +3,13 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { formatPlot } from '../plot.ts';
-import { PUBLISHED_FILES, pageWith, readPublished, suiteWith, withLoads } from '../published.ts';
+import {
+  moreResultsWith,
+  PUBLISHED_FILES,
+  readPublished,
+  suiteWith,
+  withLoads,
+} from '../published.ts';
 import type { Report } from '../results.ts';
 import { formatLoads, formatTable, reportsOf } from '../results.ts';
 
@@ -22,8 +28,8 @@ function reportsFrom(micros: Record<string, Record<string, number>>): Report[] {
 
 const MARKED_TEXT = 'Before\n\n[loads-start]: #\n\nold table\n\n[loads-end]: #\n\nAfter\n';
 
-it('the page has the published results of both loads', () => {
-  assert.equal(readFileSync(PUBLISHED_FILES.page, 'utf8'), pageWith(readPublished()));
+it('more-results.md has the published results of both loads', () => {
+  assert.equal(readFileSync(PUBLISHED_FILES.moreResults, 'utf8'), moreResultsWith(readPublished()));
 });
 
 it("the suite's README has all published results, and names the machine of each", () => {
