@@ -50,7 +50,9 @@ it('the time that a client saves without Redis is the measured difference', () =
   }
 });
 
-it('gossip sends the fewest messages and the most bytes, as the README says', () => {
+it('gossip sends the fewest messages and the most bytes, as docs/concepts/sharing.md says', () => {
+  assert.match(readPage('docs/concepts/sharing.md').text, /fewest messages, but the most bytes/);
+
   for (const round of Map.groupBy(readPublishedSharings(), ({ round }) => round).values()) {
     const sortedBy = (cost: keyof TrafficCost) =>
       round.toSorted((a, b) => a.traffic[cost] - b.traffic[cost]).map(({ sharing }) => sharing);
