@@ -8,7 +8,7 @@ import type { SettleQueue } from './settle-queue.ts';
 export interface PermitsOptions {
   readonly clock: Clock;
   readonly queue: Pick<SettleQueue, 'register' | 'renew' | 'release'>;
-  /** Unique among all instances that share limits, and different after each start. */
+  /** Unique among all processes that share limits, and different after each start. */
   readonly prefix: string;
   readonly liveProcesses: () => number;
 }
@@ -27,7 +27,7 @@ const RENEW_MS = MIN_PERMIT_TTL_MS / 4;
 const RETRY_AFTER_MS = 1_000;
 
 /**
- * The permits of this instance's requests in flight. Renews them until the requests have ended, and
+ * The permits of this process's requests in flight. Renews them until the requests have ended, and
  * registers them again after the store has lost them. While the store is unavailable, each process
  * allows an equal share of the permits.
  */
@@ -60,7 +60,7 @@ export class Permits {
     return this.#held.has(permit);
   }
 
-  /** Returns the counters of which this instance holds permits. */
+  /** Returns the counters of which this process holds permits. */
   counters(): IteratorObject<string> {
     return this.#counts.keys();
   }
