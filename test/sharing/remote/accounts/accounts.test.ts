@@ -751,6 +751,13 @@ describe('a reservation that was allowed without Redis', () => {
     limit: LIMIT,
     windowMs: HOUR,
   };
+  /** It refills so slowly that no unit returns while a test waits for the delivery. */
+  const BUCKET: Policy = {
+    algorithm: 'token-bucket',
+    limit: LIMIT,
+    burst: LIMIT,
+    windowMs: 20 * HOUR,
+  };
 
   /** Two instances, and one counter. */
   async function fleet(policy: Policy = TOKENS) {
@@ -907,6 +914,20 @@ describe('a reservation that was allowed without Redis', () => {
       settle(old, 100, 10);
       assert.equal(await charged(), 30);
     }
+  });
+
+  it('is charged less the refill of its bucket, and takes no units of later requests', async () => {
+    const { fixture, reserve, settle, charged } = await fleet(BUCKET);
+    fixture.isDown = true;
+    const old = await reserve(100);
+    // The share of this instance gets back 75 units. A full bucket would end the fallback.
+    fixture.clock.advance(3 * HOUR);
+    await reserve(30);
+    assert.equal(await charged(), 25 + 30);
+
+    // The whole bucket gets back 150 units in that time, so nothing is left to refund.
+    settle(old, 100, 10);
+    assert.equal(await charged(), 25 + 30);
   });
 
   it('is charged afterwards if Redis has denied it too late', async () => {
