@@ -557,6 +557,21 @@ describe('while Redis is down', () => {
       // The share of 11 units is 3 or 4, by lot.
       assert.ok([3, 4].includes(await allowed(fixture, strategy, c)));
     });
+
+    it('is empty in a relapse if others have used the rest, also after only denials', async () => {
+      const fixture = new Fixture();
+      const [strategy, other] = [await fixture.start(3), await fixture.start(3, 4)];
+      const c = check(SHORT);
+      await fixture.reserve(strategy, c);
+      await fixture.reserve(other, { ...c, cost: 11 });
+      fixture.isDown = true;
+      assert.equal((await fixture.reserve(strategy, { ...c, cost: 12 })).allowed, false);
+      fixture.isDown = false;
+      await fixture.pass(3 * PAUSE_MS);
+
+      fixture.isDown = true;
+      assert.equal(await allowed(fixture, strategy, c), 0);
+    });
   });
 
   describe('again and again, the share of an instance', () => {
