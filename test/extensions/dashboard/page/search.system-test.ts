@@ -75,6 +75,7 @@ describe('the search on the dashboard', () => {
     await search(page, 'Acme Corp');
     const shown = /Denied by api: 1 request, at .* UTC from 127\.0\.0\.1 .* 0 of 2 left/;
     await expectText(page, '#search-matches', shown);
+    await expectText(page, '#search-matches', /can leave gaps/);
 
     await search(page, 'Acme staging');
     await expectText(page, '#search-matches', /No denials recorded in the last 24 hours/);
