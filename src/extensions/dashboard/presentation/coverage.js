@@ -63,7 +63,7 @@ export function answeredLines(snapshot) {
   if (fleet !== undefined && fleet.error === undefined) {
     const source = store === undefined ? 'its peers' : 'Redis';
     const advice = 'so compare this number with your replicas';
-    lines.push(`An instance that cannot reach ${source} has no row, ${advice}.`);
+    lines.push(`An instance that is down or cannot reach ${source} has no row, ${advice}.`);
   }
   return lines;
 }
