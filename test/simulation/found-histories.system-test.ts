@@ -81,6 +81,30 @@ describe('checks that time out, and that Redis runs when it wakes', () => {
   });
 });
 
+describe('requests that wait in a paused instance, and all count when it continues', () => {
+  const history = withOnlySteadyClient({
+    ...WITH_REDIS,
+    instances: 2,
+    limits: { a: { rate: '26/5s' } },
+    events: [{ at: 15_854, do: 'pause', on: 0, ms: 4_000 }, ...requests(0, 25_000, 1)],
+  });
+  assert.ok(history);
+
+  it('may each cost a steady client one request', async () => {
+    const played = await playHistory(history);
+    assert.ok(!played.requests.every(isAllowed));
+    assert.deepEqual(checkSteadyClient(history, played), []);
+  });
+
+  it('explain no denial if they were sent to another instance', async () => {
+    const played = await playHistory(history);
+    const others = played.requests.filter(({ instance, sentAt }) => {
+      return instance.on === 1 || sentAt > 19_854;
+    });
+    assert.match(checkSteadyClient(history, { ...played, requests: others }).join(), /is denied/);
+  });
+});
+
 describe('leased units that are returned after the clock of Redis was set back', () => {
   const limit = { rate: '269/2s', lease: 'auto' };
   const history = withOnlySteadyClient({
