@@ -423,6 +423,24 @@ describe('an instance that waits for the counters of a partition', () => {
   });
 });
 
+describe('an instance that reaches all peers, while its leader stops deciding repeatedly', () => {
+  it('may get a new share each time, but allows only one share above the quota', async () => {
+    const drawn = drawPartition(3_101_002);
+    assert.ok(drawn);
+    const history = withSteadyClient(drawn);
+    const played = await playHistory(history);
+    const alone = played.requests.filter((request) => {
+      const { instance, client, fallbacks } = request;
+      return instance.on === 3 && client === 21 && fallbacks.size > 0 && isAllowed(request);
+    });
+    assert.equal(alone.length, 5, 'the seed still exceeds one share of 4');
+    assert.deepEqual(checkFleet(history, played), []);
+
+    const violations = checkFleet(history, { ...played, requests: [...played.requests, ...alone] });
+    assert.match(violations.join(), /client 21: d3 has allowed \d+ units alone, its share is 4/);
+  });
+});
+
 describe('restarts of simulated peers', () => {
   for (const disturbance of ['stop', 'crash'] as const) {
     it(`start one successor if a ${disturbance} overlaps with another`, async () => {

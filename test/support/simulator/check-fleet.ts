@@ -156,19 +156,33 @@ function excessOfLeaders(requests: readonly PlayedRequest[], setting: Setting): 
   return undefined;
 }
 
-/** Each instance allows at most its share without a leader, until it has forgotten its peers. */
+/**
+ * Each instance allows at most its share without a leader, until it has forgotten its peers.
+ *
+ * An instance that is at neither end of a broken link still reaches the leader, which may stop and
+ * resume deciding several times. Each time, the instance delivers its units, and later gets a share
+ * of what is left. Its share therefore bounds only the units that it allows above the quota.
+ */
 function excessOfShares(
   requests: readonly PlayedRequest[],
-  { instances, quota, forgetsAt }: Setting,
+  { instances, quota, failures, forgetsAt }: Setting,
 ): string | undefined {
   const share = Math.ceil(quota / instances);
-  const alone = requests.filter(
-    (request) => isAllowed(request) && isFallback(request) && request.sentAt < forgetsAt,
-  );
+  const alone = requests.filter(isAllowed).filter((request, usedUnits) => {
+    if (!isFallback(request) || request.sentAt >= forgetsAt) return false;
+    return usedUnits >= quota || !isOutsideBrokenLinks(request.instance.on, failures);
+  });
   for (const [{ name }, { length }] of Map.groupBy(alone, ({ instance }) => instance)) {
     if (length > share) return `${name} has allowed ${length} units alone, its share is ${share}`;
   }
   return undefined;
+}
+
+/** Returns whether the only failures are broken links between other instances. */
+function isOutsideBrokenLinks(on: number, failures: readonly Failure[]): boolean {
+  const isLinkOfOthers = (failure: Failure): boolean =>
+    failure.do === 'one-way partition' && ![...failure.from, ...failure.to].includes(on);
+  return failures.length > 0 && failures.every(isLinkOfOthers);
 }
 
 /** After the failure, a client gets the rest of its quota, and no more. */
