@@ -127,7 +127,7 @@ it('restores customers, quotas and usage from a snapshot', async () => {
   await using source = await startRedis({ args: [...WITH_AOF, ...QUICK_SNAPSHOT] });
   await useAndBackUp(source, temporary);
 
-  const steps = /start Redis on that file with `(.+?)`.* Then run `(.+?)`/;
+  const steps = /Copy `dump.rdb` into .*, and start it with `(.+?)`.* Then run `(.+?)`/;
   const [, flags, command] = steps.exec(readPage(GUIDE).text) ?? [];
   assert.ok(flags && command, 'the guide does not say how to restore a snapshot');
   const args = ['--dir', temporary, ...WITH_AOF, ...flags.split(' ')];
