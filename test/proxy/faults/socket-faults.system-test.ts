@@ -101,6 +101,13 @@ async function expireSilentClients(fixture: FaultFixture, traffic: Traffic): Pro
   const links = await traffic.fallSilent();
   for (const { socket } of links) socket.resume();
 
+  // A connection that is accepted after the clock has jumped would be too young to be closed with
+  // its 408. It would then wait for `minBodyRate`, which counts ticks and ignores the jump.
+  await eventually('Sluice has accepted the silent connections', async () => {
+    const { open } = await fixture.command('report');
+    return links.every(({ name }) => open.some((connection) => connection.name === name));
+  });
+
   await fixture.command('start');
   // A connection can reach its next stage late, so the time may have to pass more than once.
   const haveExpired = async (): Promise<boolean> => {
