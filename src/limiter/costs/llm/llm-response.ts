@@ -8,6 +8,7 @@ import type { ErrorLog } from '../../../base/logger.ts';
 import { fieldValue } from '../../../base/network/flat-fields.ts';
 import { JsonFields, JsonPaths } from '../../../request/body/json-fields.ts';
 import { Decompressor } from '../decompressor.ts';
+import { ReportedUsage, USAGE_PATHS } from './reported-usage.ts';
 import {
   AUDIO_EVENTS,
   LAST_EVENTS,
@@ -15,8 +16,7 @@ import {
   OPENING_USAGE,
   SERVICE_TIER_FIELDS,
   TEXT_FIELDS,
-} from './providers.ts';
-import { ReportedUsage, USAGE_PATHS } from './reported-usage.ts';
+} from './response-forms.ts';
 import type { Extras, Tokens } from './tokens.ts';
 
 /** The average for English text. */

@@ -2,8 +2,8 @@
 import { fieldValue } from '../../../base/network/flat-fields.ts';
 import type { JsonFields } from '../../../request/body/json-fields.ts';
 import { amountAt } from '../response-fields.ts';
-import type { UsageForm } from './providers.ts';
-import { USAGE_FORMS } from './providers.ts';
+import type { UsageForm } from './response-forms.ts';
+import { USAGE_FORMS } from './response-forms.ts';
 import type { Extras, Tokens } from './tokens.ts';
 import { NO_EXTRAS } from './tokens.ts';
 

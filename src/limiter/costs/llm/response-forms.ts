@@ -1,0 +1,206 @@
+/**
+ * The table of where the providers of LLM APIs report tokens, text and models in their responses.
+ * Paths and sources are the same as in providers.ts.
+ */
+
+/** Where a response reports its tokens. */
+export interface UsageForm {
+  /** The objects that have the fields. Without them, the fields are at the top of the body. */
+  readonly parents?: readonly string[];
+  /** Whether the names are those of the response header. */
+  readonly isInHeader?: true;
+  /** The form applies if one of these fields is a number. The default is `input` and `output`. */
+  readonly signs?: readonly string[];
+  /** The fields whose sum is the input. */
+  readonly input: readonly string[];
+  /** The fields whose sum is the output. */
+  readonly output: readonly string[];
+  readonly total?: string;
+  /** Alternative names of the tokens that were read from the cache. */
+  readonly cacheRead?: readonly string[];
+  /** Alternative names of the tokens that were written to the cache. */
+  readonly cacheWrite?: readonly string[];
+  /** The part of `cacheWrite` that is kept for an hour. */
+  readonly cacheWriteLong?: string;
+  /** The parts of the input and of the output that are sound. */
+  readonly audioInput?: string;
+  readonly audioOutput?: string;
+  /** The number of searches that the provider has made for the model. */
+  readonly webSearches?: string;
+  /** Whether `input` includes the tokens of the cache. */
+  readonly inputHasCache?: true;
+  /** The `type` of the events that can lower the input, because a part of it was in the cache. */
+  readonly inputCorrection?: string;
+  /** The field that numbers the results of a request, if each result has its own usage. */
+  readonly resultNumber?: string;
+}
+
+interface Provider {
+  readonly usage: readonly UsageForm[];
+  /** The fields of responses with generated text. Events that repeat text have other fields. */
+  readonly text: readonly string[];
+  /** The fields of responses that name the model. */
+  readonly model: readonly string[];
+  /** The fields of responses that name the service tier, such as `priority`. */
+  readonly serviceTier?: readonly string[];
+  /** Fields of an event, with the values that show that the usage will not grow any more. */
+  readonly lastEvents?: Readonly<Record<string, readonly (string | boolean)[]>>;
+}
+
+const CHAT_TEXT = [
+  'content',
+  'refusal',
+  'reasoning',
+  'reasoning_content',
+  'tool_calls.function.arguments',
+  'function_call.arguments',
+];
+
+/** The usage in the first event of Anthropic's streams. It does not have the output yet. */
+export const OPENING_USAGE = 'message.usage';
+
+/** The first form of usage that matches applies. */
+const PROVIDERS: Readonly<Record<string, Provider>> = {
+  // Also Azure, vLLM and the many other servers with this API.
+  openAi: {
+    usage: [
+      {
+        parents: ['usage'],
+        input: ['prompt_tokens'],
+        output: ['completion_tokens'],
+        total: 'total_tokens',
+        cacheRead: ['prompt_tokens_details.cached_tokens', 'cache_read_input_tokens'],
+        cacheWrite: ['prompt_tokens_details.cache_write_tokens', 'cache_creation_input_tokens'],
+        audioInput: 'prompt_tokens_details.audio_tokens',
+        audioOutput: 'completion_tokens_details.audio_tokens',
+        webSearches: 'server_tool_use.web_search_requests',
+        inputHasCache: true,
+      },
+      {
+        parents: ['usage', 'response.usage'],
+        // Without this field, the form of Anthropic gives the same result.
+        signs: ['input_tokens_details.cached_tokens'],
+        input: ['input_tokens'],
+        output: ['output_tokens'],
+        total: 'total_tokens',
+        cacheRead: ['input_tokens_details.cached_tokens'],
+        cacheWrite: ['input_tokens_details.cache_write_tokens'],
+        audioInput: 'input_tokens_details.audio_tokens',
+        audioOutput: 'output_tokens_details.audio_tokens',
+        webSearches: 'server_tool_use.web_search_requests',
+        inputHasCache: true,
+      },
+    ],
+    text: [
+      ...CHAT_TEXT.flatMap((field) => [`choices.delta.${field}`, `choices.message.${field}`]),
+      'choices.text',
+      'delta',
+      'output.content.text',
+      'output.arguments',
+    ],
+    model: ['model', 'response.model'],
+    serviceTier: ['service_tier', 'response.service_tier'],
+    lastEvents: { type: ['response.completed', 'response.incomplete', 'response.failed'] },
+  },
+
+  anthropic: {
+    usage: [
+      // Names in responses match in any spelling, so this is also `inputTokens` of Bedrock.
+      {
+        parents: ['usage', 'response.usage', OPENING_USAGE],
+        signs: ['input_tokens', 'output_tokens', 'total_tokens'],
+        input: ['input_tokens'],
+        output: ['output_tokens'],
+        total: 'total_tokens',
+        cacheRead: ['cache_read_input_tokens', 'cacheReadInputTokenCount'],
+        cacheWrite: [
+          'cache_creation_input_tokens',
+          'cacheWriteInputTokens',
+          'cacheWriteInputTokenCount',
+        ],
+        cacheWriteLong: 'cache_creation.ephemeral_1h_input_tokens',
+        inputCorrection: 'message_delta',
+        // Transcriptions of OpenAI have this form, too.
+        audioInput: 'input_token_details.audio_tokens',
+        webSearches: 'server_tool_use.web_search_requests',
+      },
+    ],
+    text: ['delta.text', 'delta.thinking', 'delta.partial_json', 'content.text'],
+    model: ['message.model'],
+    serviceTier: ['usage.service_tier', 'message.usage.service_tier'],
+    lastEvents: { type: ['message_delta'] },
+  },
+
+  gemini: {
+    usage: [
+      {
+        parents: ['usageMetadata'],
+        signs: ['promptTokenCount', 'candidatesTokenCount', 'totalTokenCount'],
+        input: ['promptTokenCount', 'toolUsePromptTokenCount'],
+        output: ['candidatesTokenCount', 'thoughtsTokenCount'],
+        total: 'totalTokenCount',
+        cacheRead: ['cachedContentTokenCount'],
+        inputHasCache: true,
+      },
+    ],
+    text: ['candidates.content.parts.text'],
+    model: ['modelVersion'],
+  },
+
+  bedrock: {
+    usage: [
+      // The body of InvokeModel depends on the model, but its header does not.
+      {
+        isInHeader: true,
+        input: ['x-amzn-bedrock-input-token-count'],
+        output: ['x-amzn-bedrock-output-token-count'],
+        cacheRead: ['x-amzn-bedrock-cache-read-input-token-count'],
+        cacheWrite: ['x-amzn-bedrock-cache-write-input-token-count'],
+      },
+      // Llama and Titan, if a proxy has removed the header.
+      { input: ['prompt_token_count'], output: ['generation_token_count'] },
+      { input: ['inputTextTokenCount'], output: ['results.tokenCount'] },
+    ],
+    text: ['output.message.content.text'],
+    model: [],
+  },
+
+  ollama: {
+    usage: [{ input: ['prompt_eval_count'], output: ['eval_count'] }],
+    text: ['response', 'thinking', 'message.content', 'message.thinking'],
+    model: [],
+    lastEvents: { done: [true] },
+  },
+
+  llamaCpp: {
+    usage: [
+      {
+        input: ['tokens_evaluated'],
+        output: ['tokens_predicted'],
+        cacheRead: ['timings.cache_n'],
+        inputHasCache: true,
+        resultNumber: 'index',
+      },
+      // Streams of the OpenAI API have this even if they were not asked for their usage.
+      {
+        parents: ['timings'],
+        input: ['prompt_n'],
+        output: ['predicted_n'],
+        cacheRead: ['cache_n'],
+      },
+    ],
+    text: ['content'],
+    model: [],
+  },
+};
+
+const ALL = Object.values(PROVIDERS);
+
+export const USAGE_FORMS = ALL.flatMap(({ usage }) => usage);
+export const TEXT_FIELDS = ALL.flatMap(({ text }) => text);
+export const MODEL_FIELDS = ALL.flatMap(({ model }) => model);
+export const SERVICE_TIER_FIELDS = ALL.flatMap(({ serviceTier = [] }) => serviceTier);
+export const LAST_EVENTS = ALL.flatMap(({ lastEvents = {} }) => Object.entries(lastEvents));
+
+/** The types of events whose `delta` is sound in Base64, not text. */
+export const AUDIO_EVENTS = ['response.audio.delta', 'response.output_audio.delta'];
