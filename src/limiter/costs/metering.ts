@@ -191,6 +191,10 @@ export class Metering implements Meter, Charges {
     return isOpen && this.#response?.llm?.report?.isFinal !== true;
   }
 
+  get awaitsMoney(): boolean {
+    return [...this.#open].some(({ limit }) => limit.isMoney && !limit.shadow);
+  }
+
   rejected(): boolean {
     return this.#editor?.rejected() ?? false;
   }

@@ -160,6 +160,7 @@ async function startWaiting(t: TestContext, options: ProxyOptions) {
   const meter: Meter = {
     body: undefined,
     awaitsUsage: true,
+    awaitsMoney: false,
     isLlmCall: true,
     rejected: () => false,
     begin: () => {},

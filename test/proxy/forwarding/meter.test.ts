@@ -26,6 +26,7 @@ function metered(bodies: (string | undefined)[] = [undefined]): {
       return left[0] === undefined ? undefined : Buffer.from(left[0]);
     },
     awaitsUsage: false,
+    awaitsMoney: false,
     isLlmCall: false,
     rejected() {
       left.shift();

@@ -333,6 +333,7 @@ async function respond(response: OutgoingResponse, sent: SentResponse): Promise<
 const METER_WITH_EMPTY_REST: Meter = {
   body: undefined,
   awaitsUsage: false,
+  awaitsMoney: false,
   isLlmCall: false,
   rejected: () => false,
   begin: () => {},
