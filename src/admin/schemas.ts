@@ -138,6 +138,13 @@ export const Counter = Type.Object({
         'from the key alone.',
     }),
   ),
+  reserved: Type.Optional(
+    Type.Number({
+      description:
+        'The part of `remaining` that requests in progress have reserved. Absent if there is ' +
+        'none, or if the rate subtracts its reservations from `remaining`.',
+    }),
+  ),
   window: Type.Optional(
     Type.String({
       description: 'The window of `used`, such as `1mo`. Absent for units in flight.',

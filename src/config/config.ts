@@ -156,8 +156,16 @@ export interface HeaderChanges {
  */
 export type CostConfig = Partial<LimitShape['cost']> & {
   readonly request: Amount;
-  readonly llmTokens?: { readonly cachedInput: number } | undefined;
+  readonly llmTokens?: TokenDefaults | undefined;
 };
+
+/** The settings of `llm-tokens` whose defaults depend on other settings. */
+interface TokenDefaults {
+  readonly cachedInput: number;
+  readonly maxOutput: number;
+  /** Whether the configuration sets `maxOutput`. */
+  readonly setsMaxOutput?: true;
+}
 
 /** The settings of `cost: llm-price`. */
 export type LlmPriceConfig = NonNullable<CostConfig['llmPrice']>;
@@ -165,12 +173,15 @@ export type LlmPriceConfig = NonNullable<CostConfig['llmPrice']>;
 /** The custom 429 response of a limit. */
 export type ResponseConfig = NonNullable<LimitShape['response']>;
 /** A limit, with the defaults that depend on other settings. */
-export type LimitConfig = Omit<LimitShape, 'cost' | 'match' | 'except'> &
+export type LimitConfig = Omit<LimitShape, 'cost' | 'match' | 'except' | 'waitMs'> &
   LimitNumbers & {
     readonly match: readonly ConditionMap[];
     readonly except: readonly ConditionMap[];
     readonly sharing: SharingName;
     readonly cost: CostConfig;
+    readonly waitMs: number;
+    /** Whether the limit sets `wait: 0`, so that requests do not even wait for reservations. */
+    readonly neverWaits?: true;
     /** The highest priority that a request can have on the routes with this limit. */
     readonly highestPriority: Priority;
     /** The different priorities of the routes with this limit. `undefined` stands for none. */

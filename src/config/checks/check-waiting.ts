@@ -21,7 +21,7 @@ export function checkWaiting(context: ValidationContext): void {
   for (const limit of limits.values()) {
     checkFair(limit, context);
     if (waits(limit)) warnIfUnfair(limit, context);
-    if (limit.waitMs > 0) warnWhereNobodyWaits(limit, context);
+    if (limit.waitMs) warnWhereNobodyWaits(limit, context);
     if (limit.follow) warnIfOnePausesAll(limit, context);
     if (limit.follow) warnWhereNobodyFollows(limit, forwarded.has(limit.name), context);
   }
@@ -31,7 +31,7 @@ export function checkWaiting(context: ValidationContext): void {
 }
 
 /** Whether a limit can delay requests. */
-export function waits({ waitMs, mode }: Pick<LimitShape, 'waitMs' | 'mode'>): boolean {
+export function waits({ waitMs = 0, mode }: Pick<LimitShape, 'waitMs' | 'mode'>): boolean {
   return waitMs > 0 && mode === 'enforce';
 }
 
@@ -43,7 +43,7 @@ function checkFair(limit: LimitShape, context: ValidationContext): void {
   if (limit.fair === undefined) return;
 
   const path = `limits/${limit.name}/fair`;
-  if (limit.waitMs === 0) {
+  if (!limit.waitMs) {
     const hint = '"fair" only sets the order of waiting requests; add wait: 10s, or remove fair';
     reporter(context, 'fair-without-wait').atValue(path, 'fair requires wait', hint);
   }

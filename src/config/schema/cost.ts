@@ -3,11 +3,16 @@
 import type { Options } from '../setting.ts';
 import { decimal, integer, list, readAs, section, value, word } from '../setting.ts';
 
+/** The output tokens that `reserve: max` and short windows assume without `maxOutput`. */
+export const DEFAULT_MAX_OUTPUT = 4096;
+
 const maxOutputSetting = integer(
-  { min: 1, default: 4096 },
+  { min: 1, unset: `${DEFAULT_MAX_OUTPUT}, or a long answer` },
   'Maximum number of output tokens that Sluice assumes if an LLM request does not set its own ' +
     'maximum. With `reserve: max`, Sluice writes this maximum into the request. With `reserve: ' +
-    'auto`, Sluice uses it only to estimate the cost, so the response can be longer.',
+    'auto`, Sluice only reserves it, so the response can be longer. Default: ' +
+    `${DEFAULT_MAX_OUTPUT}, but in windows of an hour or more, \`reserve: auto\` reserves ` +
+    '128,000 tokens, or a quarter of the quota if that is less.',
 );
 
 const tokenPriceSettings = {

@@ -4,6 +4,7 @@ import type { CallerNeeds } from '../../customers/callers.ts';
 import type { CredentialNames } from '../../http/credential-names.ts';
 import type { NeededBody } from '../../request/body/request-fields.ts';
 import type { ConditionSubject } from '../conditions/condition.ts';
+import { mayHold } from '../costs/hold-counter.ts';
 import { isKnownLlmCall, LLM_REQUEST_PATHS } from '../costs/llm/llm-request.ts';
 import type { MeteringContext } from '../costs/metering.ts';
 import type { DemandContext } from '../demands/request-demands.ts';
@@ -150,6 +151,11 @@ function boundsLlmOutput(limit: Limit): boolean {
 /** Whether an enforced limit counts LLM calls. A shadow limit must not change any response. */
 export function hasLlmClients(limits: readonly Limit[]): boolean {
   return limits.some((limit) => isEnforced(limit) && limit.cost.llmTokens !== undefined);
+}
+
+/** Whether a request may have to wait for a limit: by its `wait`, or for the holds of others. */
+export function mayDelay(limit: Limit): boolean {
+  return limit.waitMs > 0 || (isEnforced(limit) && mayHold(limit) && limit.holdWaitMs > 0);
 }
 
 function isEnforced({ shadow }: Limit): boolean {

@@ -19,6 +19,11 @@ export interface Gauge {
   /** Returns what the request will probably cost, for `reserve: auto`. */
   guess(): number;
   /**
+   * Returns what a long window with this capacity reserves under `reserve: auto`, if that can be
+   * more than the guess.
+   */
+  longest?(capacity: number): number;
+  /**
    * Returns what a response in progress will probably have cost in the end, or `undefined` as long
    * as the `held` units cover what has passed.
    */

@@ -4,6 +4,7 @@
  * Such a cost is three numbers, which must never stand in for each other:
  *
  * - The reservation (reservation.ts) is held while the request runs. It may be a learned guess.
+ *   Budgets keep it in a counter of its own, as a hold (hold.ts).
  * - The charge (charge.ts) replaces it in the end. It depends only on the request and its response.
  * - The usage is the part of the charge that is known instead of estimated. It goes on invoices.
  *
@@ -15,6 +16,7 @@ import type { ErrorLog } from '../../base/logger.ts';
 import type { Telemetry } from '../../base/vocabulary/telemetry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
+import { needsOf } from '../../sharing/strategy.ts';
 import type { Limit } from '../compiling/limit.ts';
 import type { Plan, PlannedRate } from '../compiling/plan.ts';
 import type { Charges, Meter } from '../deciding/request-decision.ts';
@@ -24,12 +26,13 @@ import type { Evaluation } from '../evaluation.ts';
 import { AmountGauge, responseFieldOf } from './amount-gauge.ts';
 import { chargesStatus } from './charge.ts';
 import type { Gauge } from './gauge.ts';
+import { hasHolds } from './hold-counter.ts';
 import { LimitMemory } from './limit-memory.ts';
 import { LlmRequest, usesTokens } from './llm/llm-request.ts';
 import { ObservedResponse } from './observed-response.ts';
 import { OpenCost } from './open-cost.ts';
 import { leastOutputOf } from './overdraft.ts';
-import { reservationOf } from './reservation.ts';
+import { holdSizeOf, reservationOf } from './reservation.ts';
 import { TokenGauge } from './token-gauge.ts';
 
 /** What the requests of a route share. */
@@ -88,7 +91,12 @@ export class Metering implements Meter, Charges {
     if ('kind' in reservation) return reservation;
 
     this.#gauges.set(limit, gauge);
-    return { ...unread, ...reservation, isReservation: limit.reserve !== 0 };
+    const demand = { ...unread, ...reservation, isReservation: limit.reserve !== 0 };
+    if (demand.cost === 0 || !rates.some(({ policy }) => hasHolds(limit, policy))) return demand;
+
+    const holdOf: Demand['holdOf'] = (rate, expected) => holdSizeOf(demand, gauge, rate, expected);
+    // A rate with a hold is charged nothing at first, so its needs do not follow from its cost.
+    return { ...demand, needs: needsOf(demand), holdOf };
   }
 
   /** Returns the demand of a limit whose cost is in an unread body. It asks for any unit left. */
@@ -106,7 +114,7 @@ export class Metering implements Meter, Charges {
     return { limit, plan, key, keyId, rates, cost: 0, billedBy: 'meter', reservedByOthers };
   }
 
-  #gaugeOf({ limit, rates, keyId }: Demand, requestUnits: number): Gauge | InvalidRequest {
+  #gaugeOf({ limit, keyId }: Demand, requestUnits: number): Gauge | InvalidRequest {
     const { cost, pricing } = limit;
     const request = this.#request;
     const estimates = this.#memoryOf(limit).estimatesOf(limit);
@@ -122,9 +130,9 @@ export class Metering implements Meter, Charges {
     const price = pricing.ofRequest(model);
     if ('kind' in price) return price;
 
-    const { maxOutput } = cost.llmTokens;
+    const { maxOutput, setsMaxOutput = false } = cost.llmTokens;
     const isShared = limit.clientRank === 0;
-    const leastOutput = isShared ? 0 : leastOutputOf(call, rates, maxOutput);
+    const leastOutput = isShared ? 0 : leastOutputOf(call, maxOutput);
     return new TokenGauge({
       isShared,
       call,
@@ -133,6 +141,7 @@ export class Metering implements Meter, Charges {
       serviceTier: limit.isMoney ? call.serviceTier : undefined,
       pricing,
       maxOutput,
+      setsMaxOutput,
       leastOutput,
       keyId,
       estimates,
@@ -234,6 +243,9 @@ export class Metering implements Meter, Charges {
   }
 
   settle(wasSent = false): void {
+    // Even if a bug keeps a cost from being charged, its hold must end.
+    for (const { hold } of this.#followed.rates) hold?.letExpire();
+
     if (this.#response !== undefined) {
       this.#closeWhenRead(this.#response, false);
     } else if (wasSent) {

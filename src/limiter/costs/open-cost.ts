@@ -1,8 +1,9 @@
 /** The life of one limit's cost for one request: reserved, perhaps raised, and finally charged. */
+import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Telemetry } from '../../base/vocabulary/telemetry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { Limit } from '../compiling/limit.ts';
-import type { AppliedLimit } from '../deciding/applied-limit.ts';
+import type { AppliedLimit, AppliedRate } from '../deciding/applied-limit.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { Charge } from './charge.ts';
 import { chargeOf, FREE } from './charge.ts';
@@ -24,11 +25,16 @@ export interface OpenCostDeps {
 export class OpenCost {
   readonly #applied: AppliedLimit;
   readonly #deps: OpenCostDeps;
+  /** When the request was allowed, on the monotonic clock. */
+  readonly #since: number;
 
   constructor(applied: AppliedLimit, deps: OpenCostDeps) {
     this.#applied = applied;
     this.#deps = deps;
+    const { context } = deps.evaluation;
+    this.#since = context.clock.monotonic();
     deps.memory.addHeld(applied.demand.keyId, applied.units);
+    for (const { hold } of applied.rates) hold?.keepAlive(context);
   }
 
   get limit(): Limit {
@@ -44,7 +50,7 @@ export class OpenCost {
   keepUpWith(response: ObservedResponse): void {
     if (this.limit.reserve === 'max') return;
 
-    const { gauge, memory, evaluation } = this.#deps;
+    const { gauge, memory } = this.#deps;
     const held = this.#applied.units;
     const forecast = gauge.forecast(response, held);
     if (forecast === undefined) return;
@@ -54,7 +60,29 @@ export class OpenCost {
     if (units <= held) return;
 
     memory.addHeld(keyId, units - held);
-    evaluation.correct(this.#applied, units);
+    this.#applied.units = units;
+    for (const rate of this.#applied.rates) this.#raise(rate, units, response);
+  }
+
+  #raise(rate: AppliedRate, units: number, response: ObservedResponse): void {
+    const { gauge, evaluation } = this.#deps;
+    const { holdOf } = this.#applied.demand;
+    if (rate.hold !== undefined && holdOf !== undefined) {
+      rate.hold.raise(holdOf(rate.planned, units).units, evaluation.context);
+    } else if (this.#isRefundable(rate)) {
+      evaluation.correctRate(rate, units);
+    } else {
+      const known = wholeUnits(gauge.read(response).known);
+      evaluation.correctRate(rate, Math.max(rate.cost, known));
+    }
+  }
+
+  /** Whether the window of the decision still lasts. Units that are added later get no refund. */
+  #isRefundable({ policy, decision }: AppliedRate): boolean {
+    if (policy.algorithm === 'concurrency' || decision === undefined) return false;
+
+    const { resetMs } = algorithmOf(policy).decide(policy, undefined, 1, decision.at);
+    return this.#deps.evaluation.context.clock.monotonic() - this.#since < resetMs;
   }
 
   /** Charges a request that a server has received. Its response may be missing or cut short. */
@@ -83,7 +111,19 @@ export class OpenCost {
   #replaceReservation({ units, estimatedUnits, model }: Charge, lacksPrice = false): void {
     const { memory, evaluation } = this.#deps;
     memory.addHeld(this.#applied.demand.keyId, -this.#applied.units);
-    evaluation.correct(this.#applied, units);
+    this.#applied.units = units;
+    const now = evaluation.context.clock.now();
+    for (const rate of this.#applied.rates) {
+      evaluation.correctRate(rate, belongsToPastPeriod(rate, now) ? 0 : units);
+    }
     evaluation.finalize(this.#applied, { estimatedUnits, model, lacksPrice });
   }
+}
+
+/**
+ * Whether a request has held units of a calendar period that has ended. Invoices list its cost in
+ * that period, so it must not use up the next one.
+ */
+function belongsToPastPeriod({ hold, policy }: AppliedRate, now: number): boolean {
+  return hold !== undefined && policy.algorithm === 'calendar-window' && policy.end <= now;
 }

@@ -1,9 +1,12 @@
 /** The reservation: what a request holds while it runs, so that others cannot spend it too. */
 import { formatMoney } from '../../base/money.ts';
 import type { Limit } from '../compiling/limit.ts';
-import type { InvalidRequest } from '../demands/demands.ts';
+import type { PlannedRate } from '../compiling/plan.ts';
+import type { Demand, InvalidRequest } from '../demands/demands.ts';
 import type { Bound, Gauge } from './gauge.ts';
 import { wholeUnits } from './gauge.ts';
+import type { HoldSize } from './hold.ts';
+import { hasLongWindow } from './hold-counter.ts';
 
 /** What a request asks of the counters before its cost is known. */
 export interface ReservedUnits {
@@ -47,6 +50,26 @@ function reserveGuess(gauge: Gauge, capacity: number): ReservedUnits {
   const cost = Math.min(wholeUnits(gauge.guess()), capacity);
   const needs = Math.max(1, wholeUnits(gauge.certain));
   return { cost, needs: needs < cost ? needs : undefined };
+}
+
+/**
+ * Returns what a request holds of one rate.
+ *
+ * @param expected the cost of the reservation, or what a response in progress will probably cost
+ */
+export function holdSizeOf(
+  { limit, key }: Demand,
+  gauge: Gauge,
+  { policy, capacity }: PlannedRate,
+  expected: number,
+): HoldSize {
+  if (limit.reserve === 'max') return { units: expected, leavesHalf: false };
+
+  const longest = hasLongWindow(policy) ? (gauge.longest?.(capacity) ?? 0) : 0;
+  const granularity = limit.granularityOf(key);
+  const leavesHalf = granularity === 'shared' || granularity === 'team';
+  const most = leavesHalf ? Math.ceil(capacity / 2) : capacity;
+  return { units: Math.min(wholeUnits(Math.max(longest, expected)), most), leavesHalf };
 }
 
 function costAboveLimit({ name, isMoney }: Limit, capacity: number, bound: Bound): InvalidRequest {

@@ -6,6 +6,7 @@ import type { LlmResponse } from './llm/llm-response.ts';
 import type { Tokens } from './llm/tokens.ts';
 import { NO_EXTRAS } from './llm/tokens.ts';
 import type { ObservedResponse } from './observed-response.ts';
+import { longestCallUnits } from './overdraft.ts';
 import type { Price, Pricing } from './pricing.ts';
 
 /** The average for English text. */
@@ -28,6 +29,8 @@ export interface TokenSubject {
   readonly pricing: Pricing;
   /** The output tokens that `reserve: max` holds for a call without a known bound. */
   readonly maxOutput: number;
+  /** Whether the limit sets `maxOutput`, so that long windows assume it, too. */
+  readonly setsMaxOutput: boolean;
   /** The output tokens that `reserve: auto` holds at least, whatever it has learned. */
   readonly leastOutput: number;
   readonly keyId: string;
@@ -72,6 +75,15 @@ export class TokenGauge implements Gauge {
     const output = Math.max(leastOutput, this.#withinBound(estimates.guess(keyId)));
     // Even the cheapest call holds a unit, so that it takes the last unit of a quota.
     return Math.max(1, this.#unitsWithOutput(output));
+  }
+
+  /** Earlier calls must not lower this number, so none of the input counts as cached. */
+  longest(capacity: number): number {
+    const { call, maxOutput, setsMaxOutput } = this.#subject;
+    const input = inputOf(this.#guessedInput);
+    return longestCallUnits(call, setsMaxOutput ? maxOutput : undefined, capacity, (output) =>
+      this.#expectedPrice.unitsOf({ ...NO_TOKENS, input, output }),
+    );
   }
 
   forecast({ llm }: ObservedResponse, held: number): number | undefined {

@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { RouteCopy } from '../../config/config.ts';
 import type { Limit } from '../compiling/limit.ts';
 import type { AppliedLimit } from './applied-limit.ts';
-import { failurePolicyOf, throttles } from './applied-limit.ts';
+import { awaitsHolds, failurePolicyOf, throttles } from './applied-limit.ts';
 
 /** The `otherwise` of a limit on one route. */
 export interface Otherwise {
@@ -28,12 +28,12 @@ export function findEqual(
 }
 
 /**
- * Whether the counters of an enforced limit have denied a request. A denial by `onFailure` is no
- * proof that the quota is used up, so it must not start overage or change the upstream.
+ * Whether the counters of an enforced limit have denied a request. A denial by `onFailure` or by
+ * holds is no proof that the quota is used up, so it must not start overage or change the upstream.
  */
 export function isOverQuota(applied: AppliedLimit): boolean {
   if (applied.demand.limit.shadow) return false;
-  return throttles(applied) && failurePolicyOf(applied) === undefined;
+  return throttles(applied) && failurePolicyOf(applied) === undefined && !awaitsHolds(applied);
 }
 
 /** Whether an enforced limit has banned the key of a request. */

@@ -2,7 +2,7 @@
 import type { DenialReason } from '../../base/vocabulary/telemetry.ts';
 import type { Plan } from '../compiling/plan.ts';
 import type { AppliedLimit, AppliedRate } from '../deciding/applied-limit.ts';
-import { isCounted } from '../deciding/applied-limit.ts';
+import { awaitsHolds, isCounted } from '../deciding/applied-limit.ts';
 
 /** What is known about a limit that has denied a request. */
 interface Denial extends Pick<AppliedLimit, 'rates' | 'isBanned' | 'isPaused'> {
@@ -19,6 +19,7 @@ export function reasonOfDenial({ plan, rates, isBanned, isPaused }: Denial): Den
   let rate: string | undefined;
   if (isBanned) rate = 'banned';
   else if (isPaused) rate = 'paused';
+  else if (awaitsHolds({ rates })) rate = 'reserved';
   else rate = describeLongestWait(denying);
 
   const planName = plan.origin.kind === 'plan' ? plan.origin.name : undefined;

@@ -94,6 +94,15 @@ export function budgetExceeded(
   return problem(429, PROBLEMS.quotaExceeded, detail, members, 'Budget exceeded');
 }
 
+/** Creates the 429 for a request that has quota left, which requests in progress have reserved. */
+export function quotaReserved(policies: readonly string[], retryAfter: number): ProblemResponse {
+  const detail =
+    'Requests in progress have reserved the rest of the quota. ' +
+    `Retry in ${formatWait(retryAfter)}, or send fewer requests at the same time.`;
+  const members = { 'violated-policies': policies };
+  return problem(429, PROBLEMS.quotaExceeded, detail, members, RATE_LIMIT_EXCEEDED);
+}
+
 /** Creates the 429 for a request whose cost is above a limit, so that no retry can succeed. */
 export function costTooHigh(policies: readonly string[]): ProblemResponse {
   const detail = 'This request costs more than its rate limit allows.';

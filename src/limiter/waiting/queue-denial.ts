@@ -2,12 +2,15 @@
 import type { Policy } from '../../algorithms/policy.ts';
 import type { FailurePolicy } from '../../base/vocabulary/limit-options.ts';
 import { needsOf } from '../../sharing/strategy.ts';
+import { HELD_BY_OTHERS } from '../costs/hold.ts';
 import type { AppliedLimit } from '../deciding/applied-limit.ts';
-import { failurePolicyOf } from '../deciding/applied-limit.ts';
+import { awaitsHolds, failurePolicyOf } from '../deciding/applied-limit.ts';
 import type { Demand } from '../demands/demands.ts';
 
 /** The time until permits are checked again, because other instances release them unnoticed. */
 const PERMIT_POLL_MS = 50;
+/** The same for holds. They last for seconds, and each check takes and refunds one. */
+const HOLD_POLL_MS = 200;
 /** The longest time between two checks, because refunds come earlier than a retry time. */
 const MAX_POLL_MS = 1_000;
 /** The time for which instances that compete for a token bucket let its tokens gather. */
@@ -34,6 +37,8 @@ export interface QueueDenial {
   readonly pollAtIfContended: number;
   /** The `onFailure` that has decided in place of the counter, if the store is unavailable. */
   readonly failurePolicy: FailurePolicy | undefined;
+  /** Whether only the holds of other requests have denied the request. */
+  readonly isHeld: boolean;
 }
 
 /** Whether a request asks less of a counter than the denied one did, and so may pass earlier. */
@@ -51,6 +56,7 @@ export function queueDenialOfPause(ms: number, now: number): QueueDenial {
     pollAt,
     pollAtIfContended: pollAt,
     failurePolicy: undefined,
+    isHeld: false,
   };
 }
 
@@ -80,9 +86,14 @@ export function queueDenialOf(
       pollMs = PERMIT_POLL_MS;
       continue;
     }
+    if (decision === HELD_BY_OTHERS) {
+      pollMs = Math.max(pollMs, HOLD_POLL_MS);
+      continue;
+    }
 
     const isReservedHere = reserved > 0 && decision.remaining + reserved >= needsOf(rate);
-    const awaitsRefunds = isReservedHere || mayBeReservedElsewhere(demand, policy);
+    const awaitsRefunds =
+      rate.hold === undefined && (isReservedHere || mayBeReservedElsewhere(demand, policy));
     if (!awaitsRefunds) certainMs = Math.max(certainMs, decision.retryAfterMs);
     pollMs = Math.max(pollMs, pollMsOf(decision.retryAfterMs));
     if (policy.algorithm === 'token-bucket') {
@@ -97,6 +108,7 @@ export function queueDenialOf(
     pollAt: now + pollMs,
     pollAtIfContended: now + Math.max(pollMs, gatherMs),
     failurePolicy: failurePolicyOf(applied),
+    isHeld: awaitsHolds(applied),
   };
 }
 

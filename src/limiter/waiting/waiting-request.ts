@@ -17,6 +17,8 @@ export interface QueueEntry extends FlowEntry {
   readonly deadline: number;
   /** The steps of priority for which the request leaves units of a rate free. */
   readonly spareSteps: number;
+  /** Whether the limit has no `wait`, so that only the holds of other requests delay this one. */
+  readonly isOnlyForHolds: boolean;
 }
 
 /** The state of a request in the waiting room. At any time, it is in at most one queue. */
@@ -75,6 +77,12 @@ export class WaitingRequest<D extends Demands = Demands> {
     return this.entries.find((entry) => entry.demand === demand);
   }
 
+  /** Returns the entry for a demand, if the request may wait for whatever denies it. */
+  patientEntryFor(demand: Demand): QueueEntry | undefined {
+    const entry = this.entryFor(demand);
+    return entry?.isOnlyForHolds ? undefined : entry;
+  }
+
   /**
    * Lets the request wait for another key of an entry's demand, and returns the entry for that.
    * The old entry must be neither queued nor in flight.
@@ -89,7 +97,8 @@ export class WaitingRequest<D extends Demands = Demands> {
   impatientDemands(): Demands {
     const impatient = new Demands();
     for (const demand of this.prepared.demands.list) {
-      if (!demand.limit.shadow && this.entryFor(demand) === undefined) impatient.list.push(demand);
+      const isImpatient = !demand.limit.shadow && this.patientEntryFor(demand) === undefined;
+      if (isImpatient) impatient.list.push(demand);
     }
     return impatient;
   }
@@ -128,7 +137,7 @@ export class WaitingRequest<D extends Demands = Demands> {
     const entries: QueueEntry[] = [];
     for (const demand of demands.list) {
       const { limit, rates, cost } = demand;
-      const waitMs = this.options.waitMs ?? limit.waitMs;
+      const waitMs = this.options.waitMs ?? (demand.holdOf ? limit.holdWaitMs : limit.waitMs);
       if (waitMs <= 0 || limit.shadow || rates.length === 0) continue;
 
       const hasPermits = rates.some(({ policy }) => policy.algorithm === 'concurrency');
@@ -139,6 +148,7 @@ export class WaitingRequest<D extends Demands = Demands> {
         capacity: smallestCapacity(rates),
         hasPermits,
         deadline: this.since + waitMs,
+        isOnlyForHolds: demand.holdOf !== undefined && limit.waitMs === 0,
         priority,
         highestPriority: limit.highestPriority,
         spareSteps: hasPermits ? 0 : spareStepsOf(demand, priority, this.options.priority),

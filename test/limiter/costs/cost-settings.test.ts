@@ -102,8 +102,8 @@ describe('costs', { concurrency: true }, () => {
   };
   const charged = async (limit: string, to = app): Promise<number> => {
     const reply = await request({ port: to.adminPort, path: `/v1/limits/${limit}/keys/global` });
-    const { counters } = reply.json() as { counters: { remaining: number }[] };
-    return RATE - (counters[0]?.remaining ?? Number.NaN);
+    const { counters } = reply.json() as { counters: [{ remaining: number; reserved?: number }] };
+    return RATE - counters[0].remaining + (counters[0].reserved ?? 0);
   };
   /** Waits until exactly `units` are charged. */
   const charges = (limit: string, units: number, to = app): Promise<true> =>

@@ -1,4 +1,4 @@
-/** How far parallel LLM calls can exceed a quota under `reserve: auto`. */
+/** How far parallel LLM calls can exceed the quota of a short window under `reserve: auto`. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { LimitConfig } from '../../../src/config/config.ts';
@@ -45,10 +45,6 @@ describe('after short answers, parallel calls can use 8 to 10 times the quota', 
   it('with a maximum', () => assertBound(taught(), { max_tokens: 16_000 }, 16_000));
 
   it('without a maximum', () => assertBound(taught(), {}, WEIGHTS.maxOutput));
-
-  it('without a maximum, in a long window', () => {
-    assertBound(taught({ rates: [{ count: QUOTA, windowMs: 86_400_000 }] }), {}, 16_384);
-  });
 
   it('without a maximum, at a model with longer answers', () => {
     const llmTokens = { ...WEIGHTS, maxOutput: 32_000 };

@@ -197,7 +197,8 @@ export abstract class ReplicatedStrategy implements Strategy {
       decisions: checks.map(({ onFailure }) => {
         if (onFailure === 'deny') return UNAVAILABLE;
         const decision = decisions[next++];
-        return decision && { ...decision, by: onFailure };
+        const share = onFailure === 'local' ? visibleShare : undefined;
+        return decision && { ...decision, by: onFailure, share };
       }),
     };
   }

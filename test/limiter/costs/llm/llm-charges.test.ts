@@ -109,9 +109,9 @@ async function start(stack: AsyncDisposableStack, limit: object, settings: Setti
     },
     async charged(key: string): Promise<number> {
       const { counters } = (await admin(`keys/${key}`)) as {
-        counters: [{ limit: number; remaining: number }];
+        counters: [{ limit: number; remaining: number; reserved?: number }];
       };
-      return counters[0].limit - counters[0].remaining;
+      return counters[0].limit - counters[0].remaining + (counters[0].reserved ?? 0);
     },
     async invoice(): Promise<UsageRow | undefined> {
       return ((await admin('usage')) as { usage: UsageRow[] }).usage[0];
@@ -179,7 +179,7 @@ describe('charges of LLM calls', () => {
   it('a guess holds the rest of a quota at every instance, until its call ends', async () => {
     await using stack = new AsyncDisposableStack();
     const redis = { url: stack.use(await startRedis()).url, timeout: PATIENCE };
-    const limit = { rate: '500/1mo', onFailure: 'deny' };
+    const limit = { rate: '500/1mo', onFailure: 'deny', wait: 0 };
     const first = await start(stack, limit, { redis });
     const second = await start(stack, limit, { redis });
     for (const gateway of [first, second]) {
@@ -198,7 +198,7 @@ describe('charges of LLM calls', () => {
 
   it('a guess does not deny a key that has units left', async () => {
     await using stack = new AsyncDisposableStack();
-    const gateway = await start(stack, { rate: '50000/1mo' });
+    const gateway = await start(stack, { rate: '50000/1mo', wait: 0 });
     assert.equal(await gateway.chat('trial'), 200);
     assert.equal(await gateway.chat('trial', { words: 49_920 }), 200);
     assert.equal(await gateway.charged('trial'), 49_990);
