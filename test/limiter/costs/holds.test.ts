@@ -289,10 +289,11 @@ describe('a hold', () => {
 it('a stream that outlasts a short window is charged no more than it has used', async () => {
   const fleet = new Fleet({ rate: '100000/10s', cost: 'llm-tokens' });
   const call = fleet.call({ stream: true });
+  const { spent: inFirstWindow } = await fleet.counter();
   await fleet.advance(11_000);
 
   startStream(call, 3_000);
   endStream(call, 3_000);
   const { spent } = await fleet.counter();
-  assert(spent > 0 && spent <= 3_000, `${spent} charged`);
+  assert.equal(inFirstWindow + spent, 3_000);
 });
