@@ -1,9 +1,9 @@
 /** The life of one limit's cost for one request: reserved, perhaps raised, and finally charged. */
-import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Telemetry } from '../../base/vocabulary/telemetry.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { Limit } from '../compiling/limit.ts';
 import type { AppliedLimit, AppliedRate } from '../deciding/applied-limit.ts';
+import { countedMsOf } from '../deciding/applied-limit.ts';
 import type { Evaluation } from '../evaluation.ts';
 import type { Charge } from './charge.ts';
 import { chargeOf, FREE } from './charge.ts';
@@ -69,20 +69,13 @@ export class OpenCost {
     const { holdOf } = this.#applied.demand;
     if (rate.hold !== undefined && holdOf !== undefined) {
       rate.hold.raise(holdOf(rate.planned, units).units, evaluation.context);
-    } else if (this.#isRefundable(rate)) {
+    } else if (evaluation.context.clock.monotonic() - this.#since < countedMsOf(rate)) {
       evaluation.correctRate(rate, units);
     } else {
+      // Units that are added after the window of the decision cannot be refunded.
       const known = wholeUnits(gauge.read(response).known);
       evaluation.correctRate(rate, Math.max(rate.cost, known));
     }
-  }
-
-  /** Whether the window of the decision still lasts. Units that are added later get no refund. */
-  #isRefundable({ policy, decision }: AppliedRate): boolean {
-    if (policy.algorithm === 'concurrency' || decision === undefined) return false;
-
-    const { resetMs } = algorithmOf(policy).decide(policy, undefined, 1, decision.at);
-    return this.#deps.evaluation.context.clock.monotonic() - this.#since < resetMs;
   }
 
   /** Charges a request that a server has received. Its response may be missing or cut short. */

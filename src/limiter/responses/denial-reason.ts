@@ -1,6 +1,7 @@
 /** Explains the denial of a limit to the operator, for the access log. */
 import type { DenialReason } from '../../base/vocabulary/telemetry.ts';
 import type { Plan } from '../compiling/plan.ts';
+import { HELD_BY_OTHERS } from '../costs/hold.ts';
 import type { AppliedLimit, AppliedRate } from '../deciding/applied-limit.ts';
 import { awaitsHolds, isCounted } from '../deciding/applied-limit.ts';
 
@@ -19,7 +20,7 @@ export function reasonOfDenial({ plan, rates, isBanned, isPaused }: Denial): Den
   let rate: string | undefined;
   if (isBanned) rate = 'banned';
   else if (isPaused) rate = 'paused';
-  else if (awaitsHolds({ rates })) rate = 'reserved';
+  else if (denying[0]?.decision === HELD_BY_OTHERS && awaitsHolds({ rates })) rate = 'reserved';
   else rate = describeLongestWait(denying);
 
   const planName = plan.origin.kind === 'plan' ? plan.origin.name : undefined;

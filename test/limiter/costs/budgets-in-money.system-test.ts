@@ -98,7 +98,7 @@ it('a large budget is exact in Redis, and is shown as money', async () => {
     String(reply.header('ratelimit-policy')),
     /^"budget";q=50000000000;w=\d+;qu="microdollars";sluice-amount="\$50000"$/,
   );
-  assert.match(String(reply.header('ratelimit')), /;a=\d+;w=\d+;sluice-amount="\$49999\.\d+"$/);
+  assert.match(String(reply.header('ratelimit')), /;a=\d+;w=[1-9]\d+;sluice-amount="\$50000"$/);
   assert.equal(reply.header('x-ratelimit-limit-amount'), '$50000');
   await leaves(app, '49999.996499');
 
