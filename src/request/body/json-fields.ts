@@ -16,6 +16,8 @@ const MAX_CONDITION_TOKEN = MAX_CONDITION_TEXT + '""'.length;
 const MAX_DEPTH = 1_000;
 /** Responses repeat parts of their request further down, which must not hide their usage. */
 const MAX_RESPONSE_DEPTH = 2 * MAX_DEPTH;
+/** Bounds the memory for one value that {@link JsonFields.watch} passes on. */
+const MAX_WATCHED_TEXT = 65_536;
 
 /** Strings, literals and punctuation. A string at the end can be incomplete. */
 const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?$)|[\w.+-]+|[^ \t\r\n]/gs;
@@ -97,6 +99,9 @@ interface Place extends JsonField {
   span?: { start: number; end: number };
 }
 
+/** Receives a value as JSON without white space, or `undefined` if the value is too long. */
+type Watcher = (json: string | undefined) => void;
+
 /** An object or array that has begun. Without a place, it contains no wanted field. */
 interface Container {
   readonly end: '}' | ']';
@@ -114,6 +119,9 @@ export class JsonFields {
   readonly #places = new Map<WantedField | undefined, Place>();
   readonly #collected = new Map<WantedField | undefined, FieldValues>();
   readonly #onObject: (() => void) | undefined;
+  #watchers: Map<WantedField | undefined, Watcher> | undefined = undefined;
+  /** The watched value that has begun, and the number of containers around it. */
+  #watched: { readonly watcher: Watcher; readonly depth: number; json: string } | undefined;
   /** What comes next, or the result. */
   state: 'start' | 'value' | 'name' | 'separator' | 'complete' | 'invalid' = 'start';
   /** The open objects and arrays. */
@@ -150,6 +158,15 @@ export class JsonFields {
     const values = this.#collected.get(wanted) ?? new FieldValues();
     this.#collected.set(wanted, values);
     return values;
+  }
+
+  /**
+   * Passes each later value at one of the wanted paths to `watcher`, including whole objects. A
+   * value inside another watched value is not passed separately.
+   */
+  watch(path: string, watcher: Watcher): void {
+    this.#watchers ??= new Map();
+    this.#watchers.set(this.#paths.at(path), watcher);
   }
 
   /** Returns what was found at one of the wanted paths. */
@@ -215,6 +232,8 @@ export class JsonFields {
   #read(token: string): void {
     if (this.state === 'invalid') return;
 
+    if (this.#watchers !== undefined) this.#copyIfWatched(token, this.#watchers);
+
     const parent = this.#open.at(-1);
     if (token === parent?.end) this.#close();
     else if (this.state === 'start') this.#readStart(token);
@@ -222,6 +241,26 @@ export class JsonFields {
     else if (this.state === 'name') this.#readName(token, parent?.place);
     else if (this.state === 'value') this.#readValue(token);
     else this.state = 'invalid';
+  }
+
+  /** Adds a token to the watched value to which it belongs, and passes a complete value on. */
+  #copyIfWatched(token: string, watchers: Map<WantedField | undefined, Watcher>): void {
+    const depth = this.#open.length;
+    if (this.#watched === undefined) {
+      if (this.state !== 'value' || this.#place === undefined) return;
+      const watcher = watchers.get(this.#place.wanted);
+      if (watcher === undefined || token === '[' || token === ']') return;
+      this.#watched = { watcher, depth, json: '' };
+    }
+
+    const watched = this.#watched;
+    if (watched.json.length <= MAX_WATCHED_TEXT) watched.json += token;
+    const isLast =
+      depth === watched.depth ? token !== '{' : token === '}' && depth === watched.depth + 1;
+    if (!isLast) return;
+
+    this.#watched = undefined;
+    watched.watcher(watched.json.length <= MAX_WATCHED_TEXT ? watched.json : undefined);
   }
 
   /** Expects an object. If there may be several objects, the text between them is skipped. */
