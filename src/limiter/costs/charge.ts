@@ -37,7 +37,10 @@ export function chargeOf(demand: Demand, observed: Observations): Charge {
   if (isError && report === 'none') return FREE;
 
   const known = wholeUnits(reading.known);
-  if (report === 'final') return { units: known, estimatedUnits: 0, model };
+  if (report === 'final') {
+    const units = wholeUnits(reading.likely);
+    return { units, estimatedUnits: units - known, model };
+  }
 
   // The ceiling of a shared limit caps only the estimate. What is known is charged in full.
   const { ceiling = Number.POSITIVE_INFINITY } = demand;

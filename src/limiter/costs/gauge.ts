@@ -28,8 +28,12 @@ export interface Gauge {
    * as the `held` units cover what has passed.
    */
   forecast(response: ObservedResponse, held: number): number | undefined;
-  /** Reads the cost from this request and its response alone. The response may be missing. */
-  read(response: ObservedResponse | undefined): CostReport;
+  /**
+   * Reads the cost from this request and its response alone. The response may be missing.
+   *
+   * @param elapsedMs the time since the request was allowed
+   */
+  read(response: ObservedResponse | undefined, elapsedMs: number): CostReport;
   /** Improves later guesses with a successful response that has reported its final cost. */
   learn(response: ObservedResponse): void;
 }
@@ -47,7 +51,7 @@ export interface CostReport {
   readonly report: 'none' | 'partial' | 'final';
   /** The units that were reported, or are known otherwise. */
   readonly known: number;
-  /** The known units plus an estimate of the rest. */
+  /** The known units plus an estimate of the rest. Even a final report can leave a part open. */
   readonly likely: number;
   /** Whether the price of a reported part is unknown, so that the units may be wrong. */
   readonly lacksPrice?: boolean;

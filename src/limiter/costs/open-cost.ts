@@ -69,19 +69,23 @@ export class OpenCost {
     const { holdOf } = this.#applied.demand;
     if (rate.hold !== undefined && holdOf !== undefined) {
       rate.hold.raise(holdOf(rate.planned, units).units, evaluation.context);
-    } else if (evaluation.context.clock.monotonic() - this.#since < countedMsOf(rate)) {
+    } else if (this.#elapsedMs < countedMsOf(rate)) {
       evaluation.correctRate(rate, units);
     } else {
       // Units that are added after the window of the decision cannot be refunded.
-      const known = wholeUnits(gauge.read(response).known);
+      const known = wholeUnits(gauge.read(response, this.#elapsedMs).known);
       evaluation.correctRate(rate, Math.max(rate.cost, known));
     }
+  }
+
+  get #elapsedMs(): number {
+    return this.#deps.evaluation.context.clock.monotonic() - this.#since;
   }
 
   /** Charges a request that a server has received. Its response may be missing or cut short. */
   close(response: ObservedResponse | undefined): void {
     const { request, gauge, telemetry } = this.#deps;
-    const reading = gauge.read(response);
+    const reading = gauge.read(response, this.#elapsedMs);
     const isError = response?.isError === true;
 
     // What the header decides is complete without the body.

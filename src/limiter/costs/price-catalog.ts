@@ -6,32 +6,52 @@
  * Results are not cached: clients choose the names, and some prices depend on the time of day.
  */
 import assert from 'node:assert/strict';
-import type { calcPrice, ModelPrice, PriceCalculation, PriceOptions } from '@pydantic/genai-prices';
+import type * as Catalog from '@pydantic/genai-prices';
+import type {
+  MatchLogic,
+  ModelInfo,
+  ModelPrice,
+  PriceCalculation,
+  PriceOptions,
+} from '@pydantic/genai-prices';
 import type { Config } from '../../config/config.ts';
+import type { Extractor, Extras, Tokens, Work } from './llm/tokens.ts';
+import { inputOf } from './llm/tokens.ts';
+import { countsIn } from './llm/usage-object.ts';
 
-/** The units that one token of each kind costs, and one search. `undefined` is an unknown price. */
+/** The units that one token of text costs, by its kind. */
 export interface TokenPrices {
   readonly input: number;
   readonly cacheRead: number;
   readonly cacheWrite: number;
   readonly cacheWriteLong: number;
   readonly output: number;
-  readonly audioInput: number | undefined;
-  readonly audioOutput: number | undefined;
-  readonly webSearch: number | undefined;
 }
 
 /** Returns the prices for a request with this many input tokens. */
 export type PricesAt = (inputTokens: number) => TokenPrices;
 
-/** A model of the catalog. Its prices are millionths of a dollar. */
-export interface ListedModel {
+/** What some work costs. */
+export interface Bill {
+  readonly units: number;
+  /** Whether the price of a part is unknown, so that the units may be wrong. */
+  readonly lacksPrice: boolean;
+}
+
+/** The prices of a model in one service tier, in millionths of a dollar. */
+export interface ListPrices {
+  /** The prices of text. They are fast enough to follow each event of a stream. */
+  readonly pricesAt: PricesAt;
+  /** Prices tokens with all their extras. Returns `undefined` if the counts contradict each other. */
+  readonly billOf: (work: Work) => Bill | undefined;
+}
+
+/** A model of the catalog, with the prices of the standard service tier. */
+export interface ListedModel extends ListPrices {
   /** The name that all versions and aliases with these prices share, such as `gpt-4o`. */
   readonly id: string;
-  /** The prices of the standard service tier. */
-  readonly pricesAt: PricesAt;
   /** Returns the prices of another service tier, or `undefined` if the catalog lacks them. */
-  readonly pricesOfTier: (serviceTier: string) => PricesAt | undefined;
+  readonly pricesOfTier: (serviceTier: string) => ListPrices | undefined;
 }
 
 /**
@@ -42,19 +62,31 @@ export interface ListedModel {
 const DEFAULT_PROVIDERS = [undefined, 'openai', 'aws', 'google'];
 /** The provider whose names have the form `maker/model`. */
 const ROUTER = 'openrouter';
-/** Converts dollars per thousand to millionths of a dollar for each. */
-const UNITS_PER_KCOUNT = 1_000;
+/** Limits in money count millionths of a dollar. */
+export const UNITS_PER_DOLLAR = 1_000_000;
 
-let calculate: typeof calcPrice | undefined;
+/** The prices that the extras need. Without them, sound would cost as much as text. */
+const NEEDED_PRICES = Object.entries({
+  input_audio_tokens: 'input_audio_mtok',
+  output_audio_tokens: 'output_audio_mtok',
+  web_searches: 'web_searches_kcount',
+  storage_searches: 'storage_searches_kcount',
+});
+/** Google bills a call of these models as one search, however many queries it has made. */
+const ONE_SEARCH_PER_CALL = /^gemini-[12]\./;
+/** The parts of a name that give only the version of a model, such as a date or `-v1:0`. */
+const VERSION = /[-@](?:latest|preview|exp|v\d+(?::\d+)?|\d{2,})(?=$|[-@:])|[-@]$/g;
+
+let catalog: typeof Catalog | undefined;
 
 /** Loads the catalog if a limit needs it. Call it before the configuration handles requests. */
 export async function loadPriceCatalog({ limits }: Pick<Config, 'limits'>): Promise<void> {
   const isNeeded = limits
     .values()
     .some(({ cost: { llmPrice } }) => llmPrice !== undefined && llmPrice.provider !== 'none');
-  if (calculate !== undefined || !isNeeded) return;
+  if (catalog !== undefined || !isNeeded) return;
 
-  calculate = (await import('@pydantic/genai-prices')).calcPrice;
+  catalog = await import('@pydantic/genai-prices');
 }
 
 /** Finds a model with its current prices. Returns `undefined` unless it has a price for tokens. */
@@ -64,30 +96,134 @@ export function findListedModel(name: string, provider?: string): ListedModel | 
     const found = lookUp(name, options);
     if (found === null) continue;
 
-    const standard = tokenPricesOf(found);
+    const standard = listPricesOf(found, name, options);
     if (standard === undefined) return undefined;
 
     const { id, price_variants: variants = [] } = found.model;
-    const pricesOfTier = (serviceTier: string): PricesAt | undefined => {
+    const pricesOfTier = (serviceTier: string): ListPrices | undefined => {
       // For a tier that it does not know, the catalog would silently return the standard prices.
       if (!variants.some(({ when }) => when['service_tier'] === serviceTier)) return undefined;
 
-      const variant = lookUp(name, { ...options, priceContext: { service_tier: serviceTier } });
-      return variant === null ? undefined : tokenPricesOf(variant);
+      const inTier = { ...options, priceContext: { service_tier: serviceTier } };
+      const variant = lookUp(name, inTier);
+      return variant === null ? undefined : listPricesOf(variant, name, inTier);
     };
-    return { id, pricesAt: standard, pricesOfTier };
+    return { id, ...standard, pricesOfTier };
   }
   return undefined;
 }
 
-function lookUp(name: string, options: PriceOptions): PriceCalculation | null {
-  assert(calculate !== undefined, 'the price catalog is loaded before the first request');
-  return calculate({}, name, options);
+function loaded(): typeof Catalog {
+  assert(catalog !== undefined, 'the price catalog is loaded before the first request');
+  return catalog;
 }
 
-function tokenPricesOf({ model_price: listed }: PriceCalculation): PricesAt | undefined {
+function lookUp(name: string, options: PriceOptions): PriceCalculation | null {
+  return loaded().calcPrice({}, name, options);
+}
+
+function listPricesOf(
+  { model, model_price: listed }: PriceCalculation,
+  name: string,
+  options: PriceOptions,
+): ListPrices | undefined {
   const input = listed['input_mtok'];
-  return input === undefined ? undefined : (inputTokens) => pricesAt(listed, input, inputTokens);
+  if (input === undefined) return undefined;
+
+  const billOf = (work: Work): Bill | undefined => {
+    const { other_tools: otherTools = 0, ...extras } = extrasOf(work);
+    if (ONE_SEARCH_PER_CALL.test(model.id) && 'web_searches' in extras) extras['web_searches'] = 1;
+
+    const dollars = dollarsOf(usageOf(work.tokens, extras), name, options);
+    if (dollars === undefined) return undefined;
+
+    const lacksPrice = otherTools > 0 || !covers(model, listed, extras) || !isNamed(model, name);
+    return { units: dollars * UNITS_PER_DOLLAR, lacksPrice };
+  };
+  return { pricesAt: (inputTokens) => pricesAt(listed, input, inputTokens), billOf };
+}
+
+/** The catalog throws if a part is larger than its whole, and servers can report anything. */
+function dollarsOf(usage: Extras, name: string, options: PriceOptions): number | undefined {
+  try {
+    return loaded().calcPrice(usage, name, options)?.total_price;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the extras of some work, with those that the catalog extracts from its usage. */
+function extrasOf({ extras, source }: Work): Record<string, number> {
+  const all = { ...extras };
+  // Extractors are slow if they fail, and the usage of most calls has no details for them.
+  if (source === undefined || !countsIn(source.usage).some(([path]) => /details\./i.test(path))) {
+    return all;
+  }
+  for (const extractor of source.extractors) {
+    for (const [unit, count = 0] of Object.entries(extract(source.usage, extractor))) {
+      if (count > 0) all[unit] = count;
+    }
+  }
+  return all;
+}
+
+/** Runs an extractor of the catalog. It finds nothing if the usage lacks a field that it needs. */
+function extract(usage: object, [providerId, flavor]: Extractor): Catalog.Usage {
+  const provider = loaded().findProvider({ providerId });
+  assert(provider !== undefined, `the price catalog has the provider ${providerId}`);
+  try {
+    const response = { usage, usageMetadata: usage, response: { usage } };
+    return loaded().extractUsage(provider, response, flavor).usage;
+  } catch {
+    return {};
+  }
+}
+
+/** Returns the counts as the catalog takes them: each count includes its more specific counts. */
+function usageOf(tokens: Tokens, extras: Extras): Extras {
+  const { cacheRead, cacheWrite, cacheWriteLong = 0, output } = tokens;
+  const usage: Record<string, number> = {
+    cache_write_1h_tokens: cacheWriteLong,
+    ...extras,
+    input_tokens: inputOf(tokens),
+    cache_read_tokens: cacheRead,
+    cache_write_tokens: cacheWrite + cacheWriteLong,
+    output_tokens: output,
+  };
+  // If a response does not say how much of a medium was cached, it is as little as fits.
+  for (const medium of ['audio', 'image', 'video']) {
+    const count = extras[`input_${medium}_tokens`] ?? 0;
+    if (count > 0) usage[`cache_${medium}_read_tokens`] ??= Math.max(0, count - tokens.input);
+  }
+  return usage;
+}
+
+/** Whether each of the extras that needs a price of its own has one. */
+function covers({ id }: ModelInfo, listed: ModelPrice, extras: Extras): boolean {
+  // The only output of some image models is an image, so its price is the price of all output.
+  const pricesImages = 'output_image_mtok' in listed || id.includes('image');
+  if ('output_image_tokens' in extras && !pricesImages) return false;
+  return NEEDED_PRICES.every(([unit, price]) => !(unit in extras) || price in listed);
+}
+
+/**
+ * Whether a name stands for a model, or for a version of it. The catalog also matches names that
+ * merely contain a listed name, such as a future `-lite` variant with other prices.
+ */
+function isNamed({ id, match }: ModelInfo, name: string): boolean {
+  // The name of a fine-tuned model ends with parts that its owner has chosen.
+  if (/^ft:|\.ft-/.test(name)) return true;
+
+  const plain = name.replace(VERSION, '');
+  return [id, ...namesIn(match)].some((listed) =>
+    plain.endsWith(listed.toLowerCase().replace(VERSION, '')),
+  );
+}
+
+function namesIn(match: MatchLogic): string[] {
+  if ('or' in match) return match.or.flatMap(namesIn);
+  if ('and' in match) return match.and.flatMap(namesIn);
+  return 'regex' in match ? [] : Object.values(match);
 }
 
 function providersToSearch(name: string, provider?: string): readonly (string | undefined)[] {
@@ -103,19 +239,12 @@ type ListedPrice = NonNullable<ModelPrice[string]>;
  */
 function pricesAt(listed: ModelPrice, input: ListedPrice, inputTokens: number): TokenPrices {
   const cacheWrite = listed['cache_write_mtok'] ?? input;
-  const ifListed = (name: string, factor = 1): number | undefined => {
-    const price = listed[name];
-    return price === undefined ? undefined : factor * tierPrice(price, inputTokens);
-  };
   return {
     input: tierPrice(input, inputTokens),
     cacheRead: tierPrice(listed['cache_read_mtok'] ?? input, inputTokens),
     cacheWrite: tierPrice(cacheWrite, inputTokens),
     cacheWriteLong: tierPrice(listed['cache_write_1h_mtok'] ?? cacheWrite, inputTokens),
     output: tierPrice(listed['output_mtok'] ?? input, inputTokens),
-    audioInput: ifListed('input_audio_mtok'),
-    audioOutput: ifListed('output_audio_mtok'),
-    webSearch: ifListed('web_searches_kcount', UNITS_PER_KCOUNT),
   };
 }
 

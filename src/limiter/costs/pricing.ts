@@ -3,9 +3,9 @@
  * millionths of a dollar for `llm-price`.
  */
 import type { CostConfig, LlmPriceConfig } from '../../config/config.ts';
-import type { Extras, Tokens } from './llm/tokens.ts';
-import { NO_EXTRAS } from './llm/tokens.ts';
-import type { ListedModel, PricesAt } from './price-catalog.ts';
+import type { Tokens, Work } from './llm/tokens.ts';
+import { inputOf } from './llm/tokens.ts';
+import type { Bill, ListedModel, ListPrices, PricesAt } from './price-catalog.ts';
 import { findListedModel } from './price-catalog.ts';
 
 /** The refusal of a request whose model has no price. */
@@ -29,18 +29,35 @@ export interface Pricing {
    * @param tokens decide which price is the highest, if that one applies
    */
   ofResponse(model: string | undefined, requested: Price, tokens: Tokens): Price;
+  /**
+   * Returns the price of another model that has worked for a call, such as an advisor. It is too
+   * late to refuse a model without a price, so `undefined` asks the caller for an estimate.
+   */
+  ofOtherModel(model: string): Price | undefined;
 }
 
 /** What providers call the service tier whose prices are the usual ones. */
-const STANDARD_TIERS = new Set(['auto', 'default', 'on_demand', 'standard', 'standard_only']);
+const STANDARD_TIERS = new Set([
+  'auto',
+  'default',
+  'on_demand',
+  'standard',
+  'standard_only',
+  'unspecified',
+  'traffic_type_unspecified',
+]);
 
 /** Where a price comes from. */
 interface PriceSource {
   readonly pricesAt: PricesAt;
+  /** Prices extras. Only list prices have it. */
+  readonly billOf?: ListPrices['billOf'];
   /** Without it, the price is the same in all service tiers. */
   readonly pricesOfTier?: ListedModel['pricesOfTier'];
   /** Whether the operator has written the price for this model. */
   readonly isOwn?: boolean;
+  /** Whether the units are tokens. A search is not a token, so it is known to cost nothing. */
+  readonly isInTokens?: boolean;
 }
 
 /**
@@ -59,6 +76,11 @@ export class Price {
     return this.#source.isOwn === true;
   }
 
+  /** Whether this is the provider's price, and not a price or weight from the configuration. */
+  get isListed(): boolean {
+    return this.#source.billOf !== undefined;
+  }
+
   /** Whether the operator has declared all tokens of this model to cost nothing. */
   get isFree(): boolean {
     return this.isOwn && this.mostOf(1, 1) === 0;
@@ -70,8 +92,8 @@ export class Price {
     const tier = serviceTier?.toLowerCase();
     if (pricesOfTier === undefined || tier === undefined || STANDARD_TIERS.has(tier)) return this;
 
-    const pricesAt = pricesOfTier(tier);
-    return pricesAt && new Price({ pricesAt });
+    const prices = pricesOfTier(tier);
+    return prices && new Price(prices);
   }
 
   /**
@@ -83,33 +105,28 @@ export class Price {
     return asked.mostOf(1, 1) > this.mostOf(1, 1) ? asked : this;
   }
 
-  /** Returns the units that a call costs. Without a price, sound is text, and searches are free. */
-  unitsOf(tokens: Tokens, extras = NO_EXTRAS): number {
+  /** Returns the units that these tokens cost as text. */
+  unitsOf(tokens: Tokens): number {
     const { input, cacheRead, cacheWrite, cacheWriteLong = 0, output } = tokens;
-    const prices = this.#source.pricesAt(input + cacheRead + cacheWrite + cacheWriteLong);
-    // Responses do not say how much of the sound was cached. It is assumed to be as little as fits.
-    const audioInput = Math.min(extras.audioInput, input);
-    const audioOutput = Math.min(extras.audioOutput, output);
+    const prices = this.#source.pricesAt(inputOf(tokens));
     return (
-      (input - audioInput) * prices.input +
-      audioInput * (prices.audioInput ?? prices.input) +
+      input * prices.input +
       cacheRead * prices.cacheRead +
       cacheWrite * prices.cacheWrite +
       cacheWriteLong * prices.cacheWriteLong +
-      (output - audioOutput) * prices.output +
-      audioOutput * (prices.audioOutput ?? prices.output) +
-      extras.webSearches * (prices.webSearch ?? 0)
+      output * prices.output
     );
   }
 
-  /** Whether each of the extras that a call has used has a price. */
-  covers({ audioInput, audioOutput, webSearches }: Extras): boolean {
-    const prices = this.#source.pricesAt(0);
-    return (
-      (audioInput === 0 || prices.audioInput !== undefined) &&
-      (audioOutput === 0 || prices.audioOutput !== undefined) &&
-      (webSearches === 0 || prices.webSearch !== undefined)
-    );
+  /** Returns what some work costs. Written prices apply to all tokens, and to nothing else. */
+  billOf(work: Work): Bill {
+    const { billOf, isInTokens = false } = this.#source;
+    const listed = billOf?.(work);
+    if (listed !== undefined) return listed;
+
+    const usesTools = Object.keys(work.extras ?? {}).some((unit) => !unit.endsWith('_tokens'));
+    const lacksPrice = this.isListed || (usesTools && !isInTokens);
+    return { units: this.unitsOf(work.tokens), lacksPrice };
   }
 
   /** Returns the most units that text within these bounds costs, however its input is cached. */
@@ -126,9 +143,13 @@ export function pricingOf(limit: string, { llmTokens, llmPrice }: CostConfig): P
   if (llmPrice !== undefined) return new ModelPricing(limit, llmPrice);
   if (llmTokens === undefined) return undefined;
 
-  // A search is not a token, so it is known to cost nothing.
-  const price = new Price({ pricesAt: flatPrices(llmTokens, 0) });
-  return { hasFreeModels: false, ofRequest: () => price, ofResponse: () => price };
+  const price = new Price({ pricesAt: flatPrices(llmTokens), isInTokens: true });
+  return {
+    hasFreeModels: false,
+    ofRequest: () => price,
+    ofResponse: () => price,
+    ofOtherModel: () => price,
+  };
 }
 
 /** Prices as the configuration has them. A missing price is that of the input. */
@@ -140,12 +161,10 @@ interface WrittenPrices {
   readonly output: number;
 }
 
-/** Written prices apply to all tokens, including sound. */
-function flatPrices(written: WrittenPrices, webSearch?: number): PricesAt {
+function flatPrices(written: WrittenPrices): PricesAt {
   const { input, cachedInput = input, cacheWrite = input, output } = written;
   const cacheWriteLong = written.cacheWrite1h ?? cacheWrite;
-  const text = { input, cacheRead: cachedInput, cacheWrite, cacheWriteLong, output };
-  const prices = { ...text, audioInput: input, audioOutput: output, webSearch };
+  const prices = { input, cacheRead: cachedInput, cacheWrite, cacheWriteLong, output };
   return () => prices;
 }
 
@@ -188,6 +207,10 @@ class ModelPricing implements Pricing {
     // A server of one's own may ignore the requested model, so the client must not choose by it.
     if (this.#provider === 'none') return this.#default ?? this.#highest(tokens, requested);
     return requested.isOwn ? requested : (answered ?? requested);
+  }
+
+  ofOtherModel(model: string): Price | undefined {
+    return this.#find(model) ?? this.#default;
   }
 
   #highest(tokens: Tokens, requested: Price): Price {

@@ -1,20 +1,19 @@
 /** Measures calls to LLM APIs. It counts tokens, and leaves their worth in units to a price. */
+import type { CallBill } from './call-bill.ts';
+import { billOf } from './call-bill.ts';
 import type { Estimates } from './estimates.ts';
 import type { Bound, CostReport, Gauge } from './gauge.ts';
 import type { LlmRequest } from './llm/llm-request.ts';
 import type { LlmResponse } from './llm/llm-response.ts';
 import type { Tokens } from './llm/tokens.ts';
-import { NO_EXTRAS } from './llm/tokens.ts';
+import { inputOf, NO_TOKENS } from './llm/tokens.ts';
+import { estimatedOutputOf, guessedTokensOf } from './llm/unreported-tokens.ts';
 import type { ObservedResponse } from './observed-response.ts';
 import { longestCallUnits } from './overdraft.ts';
 import type { Price, Pricing } from './pricing.ts';
 
 /** The average for English text. */
 const BYTES_PER_TOKEN = 4;
-/** The output that is assumed if a response was lost before any of its text: a short answer. */
-const UNSEEN_OUTPUT_TOKENS = 256;
-
-const NO_TOKENS: Tokens = { input: 0, cacheRead: 0, cacheWrite: 0, output: 0 };
 
 /** What a {@link TokenGauge} measures. */
 export interface TokenSubject {
@@ -95,30 +94,36 @@ export class TokenGauge implements Gauge {
     return this.#unitsWithOutput(this.#withinBound(estimates.forecast(keyId, soFar), llm));
   }
 
-  read(response: ObservedResponse | undefined): CostReport {
-    const { pricing, price: requestedPrice, serviceTier } = this.#subject;
+  read(response: ObservedResponse | undefined, elapsedMs: number): CostReport {
+    const { pricing, price: requested, serviceTier } = this.#subject;
     const llm = response?.llm;
     const report = llm?.report;
     const model = report?.model ?? this.#subject.model;
-    const extras = llm?.extras ?? NO_EXTRAS;
     const reported = report?.tokens ?? NO_TOKENS;
-    const tokens = report?.isFinal ? reported : this.#withEstimates(reported, response);
+    const tokens = report?.isFinal ? reported : this.#withEstimates(reported, response, elapsedMs);
 
-    const standard = pricing.ofResponse(llm?.model, requestedPrice, tokens);
+    const standard = pricing.ofResponse(llm?.model, requested, tokens);
     const inReportedTier = standard.inTier(llm?.serviceTier);
+    const isModelUnlisted = llm?.model !== undefined && standard === requested && standard.isListed;
+    const isSubstitute = inReportedTier === undefined || isModelUnlisted;
+    const billAt = (price: Price, counted: Tokens): CallBill => {
+      if (llm !== undefined)
+        return billOf(llm.statement(counted), { pricing, price, isSubstitute });
+      return { known: 0, likely: price.unitsOf(counted), lacksPrice: false };
+    };
+
     const price = inReportedTier ?? standard;
-    const known = price.unitsOf(reported, extras);
-    const lacksPrice = inReportedTier === undefined || !price.covers(extras);
-    if (report?.isFinal) return { report: 'final', known, likely: known, model, lacksPrice };
+    const bill = billAt(price, reported);
+    if (report?.isFinal) return { report: 'final', ...bill, model };
 
     // The tier is only certain at the end: a stream can begin by naming `auto`.
-    const likely = standard.expectedInTier(serviceTier).unitsOf(tokens, extras);
+    const expected = billAt(standard.expectedInTier(serviceTier), tokens);
     return {
       report: report === undefined ? 'none' : 'partial',
-      known,
-      likely: Math.max(likely, price.unitsOf(tokens, extras)),
+      known: report === undefined ? 0 : bill.known,
+      likely: Math.max(expected.likely, billAt(price, tokens).likely),
       model,
-      lacksPrice,
+      lacksPrice: report !== undefined && bill.lacksPrice,
     };
   }
 
@@ -137,22 +142,30 @@ export class TokenGauge implements Gauge {
   }
 
   /** Completes the tokens of a response that has not reported all of them. */
-  #withEstimates(reported: Tokens, response: ObservedResponse | undefined): Tokens {
-    const { arrivedInput } = this.#subject.call;
-    const input = inputOf(reported) > 0 ? reported.input : this.#tokensIn(arrivedInput);
-    const output = Math.max(reported.output, this.#estimatedOutput(response));
-    return { ...reported, input, output };
+  #withEstimates(
+    reported: Tokens,
+    response: ObservedResponse | undefined,
+    elapsedMs: number,
+  ): Tokens {
+    const { call, model } = this.#subject;
+    const llm = response?.llm;
+    const unknownCounts = llm?.report === undefined ? llm?.usageCounts : undefined;
+    const guessed = guessedTokensOf(unknownCounts ?? [], this.#tokensIn(call.arrivedInput));
+    const estimated = estimatedOutputOf(response, llm?.model ?? model, elapsedMs);
+    const output = this.#withinBound(Math.max(estimated, guessed.output), llm);
+
+    // Counted tokens that exceed the maximum output must have been input.
+    const input = guessed.input + Math.max(0, guessed.output - output);
+    return {
+      ...reported,
+      input: inputOf(reported) > 0 ? reported.input : input,
+      output: Math.max(reported.output, output),
+    };
   }
 
   /** A body that cannot be read, such as a compressed one, can have a token in each byte. */
   #tokensIn(inputBytes: number): number {
     return this.#subject.call.isInputText ? inputBytes / BYTES_PER_TOKEN : inputBytes;
-  }
-
-  #estimatedOutput(response: ObservedResponse | undefined): number {
-    const seen = response?.llm?.estimatedOutput ?? 0;
-    const isUnseen = seen === 0 && response?.isComplete !== true;
-    return this.#withinBound(isUnseen ? UNSEEN_OUTPUT_TOKENS : seen, response?.llm);
   }
 
   /**
@@ -170,9 +183,4 @@ export class TokenGauge implements Gauge {
   #unitsWithOutput(output: number): number {
     return this.#expectedPrice.unitsOf({ ...this.#guessedInput, output });
   }
-}
-
-/** Returns all input tokens, cached or not. */
-function inputOf({ input, cacheRead, cacheWrite, cacheWriteLong = 0 }: Tokens): number {
-  return input + cacheRead + cacheWrite + cacheWriteLong;
 }

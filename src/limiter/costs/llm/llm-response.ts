@@ -8,7 +8,10 @@ import type { ErrorLog } from '../../../base/logger.ts';
 import { fieldValue } from '../../../base/network/flat-fields.ts';
 import { JsonFields, JsonPaths } from '../../../request/body/json-fields.ts';
 import { Decompressor } from '../decompressor.ts';
+import { REASONING_PATHS, ReasoningSigns } from './hidden-reasoning.ts';
 import { ReportedUsage, USAGE_PATHS } from './reported-usage.ts';
+import type { Statement } from './reported-work.ts';
+import { ReportedWork, WORK_PATHS } from './reported-work.ts';
 import {
   AUDIO_EVENTS,
   LAST_EVENTS,
@@ -16,16 +19,21 @@ import {
   OPENING_USAGE,
   SERVICE_TIER_FIELDS,
   TEXT_FIELDS,
+  TOTAL_FORM,
 } from './response-forms.ts';
-import type { Extras, Tokens } from './tokens.ts';
+import type { Tokens } from './tokens.ts';
+import { countsIn } from './usage-object.ts';
 
 /** The average for English text. */
 const BYTES_PER_TOKEN = 4;
 /** The types of bodies that have no JSON, and are not worth searching. */
 const BINARY_TYPE = /^(?:audio\/|image\/|video\/|application\/vnd\.amazon\.eventstream)/i;
+const STREAM_TYPE = /^(?:text\/event-stream|application\/x-ndjson)/i;
 
 const PATHS = new JsonPaths([
   ...USAGE_PATHS,
+  ...WORK_PATHS,
+  ...REASONING_PATHS,
   ...TEXT_FIELDS,
   ...MODEL_FIELDS,
   ...SERVICE_TIER_FIELDS,
@@ -54,8 +62,14 @@ export class LlmResponse {
   model: string | undefined = undefined;
   /** The service tier that the response has named last. */
   serviceTier: string | undefined = undefined;
+  /** Whether the text arrives while the model generates it. */
+  readonly isStream: boolean;
+  /** Whether the server has reported an error in the body. */
+  hasFailed = false;
+  readonly reasoning = new ReasoningSigns();
   readonly #json = new JsonFields(PATHS, () => this.#readObject());
   readonly #usage = new ReportedUsage();
+  readonly #work = new ReportedWork(this.#json);
   /** It is undefined if the body is not searched. */
   readonly #decompressor: Decompressor | undefined;
   /**
@@ -69,24 +83,37 @@ export class LlmResponse {
     this.#usage.readHeader(header);
     if (this.#usage.tokens() !== undefined) this.#state = 'final';
 
-    const isBinary = BINARY_TYPE.test(fieldValue(header, 'content-type') ?? '');
-    if (!isBinary)
+    const type = fieldValue(header, 'content-type') ?? '';
+    this.isStream = STREAM_TYPE.test(type);
+    if (!BINARY_TYPE.test(type))
       this.#decompressor = new Decompressor(header, (chunk) => this.#json.write(chunk), errors);
   }
 
-  /** The usage so far. It is undefined if the response has not reported any. */
+  /** The usage so far. It is undefined if the response has not reported any in a known form. */
   get report(): UsageReport | undefined {
     const tokens = this.#usage.tokens();
     if (tokens === undefined) return undefined;
+    // A total beside unknown counts does not say how much of it is output, or was cached.
+    if (this.#usage.form() === TOTAL_FORM && this.usageCounts.length > 1) return undefined;
 
     // Some servers let the client choose the fields of the response, and so omit a count.
     const omitsOutput = this.generatedBytes > 0 && !this.#usage.coversOutput();
     return { tokens, model: this.model, isFinal: this.#state === 'final' && !omitsOutput };
   }
 
-  /** The sound and the searches that have been reported so far. */
-  get extras(): Extras {
-    return this.#usage.extras();
+  /** All counts in the last usage, with their paths. The usage may have an unknown form. */
+  get usageCounts(): [path: string, count: number][] {
+    return countsIn(this.#work.usage);
+  }
+
+  /** Whether the response has counted its output so far, as Gemini does in every event. */
+  get countsOutput(): boolean {
+    return this.#state !== 'partial' && (this.report?.tokens.output ?? 0) > 0;
+  }
+
+  /** Returns what the response has said about its bill, if its usage has these `tokens`. */
+  statement(tokens: Tokens): Statement {
+    return this.#work.statement(tokens, this.#usage.form());
   }
 
   /** An estimate of the tokens in the generated text so far. Each event has at least one. */
@@ -123,11 +150,16 @@ export class LlmResponse {
     this.model = this.#nameAt(MODEL_FIELDS) ?? this.model;
     this.serviceTier = this.#nameAt(SERVICE_TIER_FIELDS) ?? this.serviceTier;
 
+    this.#work.readObject(json);
+    this.reasoning.readObject(json);
+    const isError = this.#isError();
+    this.hasFailed ||= isError;
+
     const hasUsage = this.#usage.readObject(json);
     if (this.#state === 'final') return;
 
     if (hasUsage) this.#state = json.field(OPENING_USAGE).names > 0 ? 'partial' : 'running';
-    else if (this.#isError()) this.#state = 'partial';
+    else if (isError) this.#state = 'partial';
     if (this.#state === 'running' && this.#isLastEvent(hasUsage)) this.#state = 'final';
   }
 

@@ -4,8 +4,8 @@ import type { JsonFields } from '../../../request/body/json-fields.ts';
 import { amountAt } from '../response-fields.ts';
 import type { UsageForm } from './response-forms.ts';
 import { USAGE_FORMS } from './response-forms.ts';
-import type { Extras, Tokens } from './tokens.ts';
-import { NO_EXTRAS } from './tokens.ts';
+import type { Tokens } from './tokens.ts';
+import { countAt } from './usage-object.ts';
 
 /** Bounds the memory for one response. Further results are counted as one. */
 const MAX_RESULTS = 10_000;
@@ -97,17 +97,9 @@ export class ReportedUsage {
     return report && tokensOf(report.form, report.counts);
   }
 
-  /** Returns the sound and the searches so far. */
-  extras(): Extras {
-    const report = this.#firstReport();
-    if (report === undefined) return NO_EXTRAS;
-
-    const { form, counts } = report;
-    return {
-      audioInput: counts.get(form.audioInput ?? '') ?? 0,
-      audioOutput: counts.get(form.audioOutput ?? '') ?? 0,
-      webSearches: counts.get(form.webSearches ?? '') ?? 0,
-    };
+  /** Returns the form that has the tokens, or `undefined` if none have been reported. */
+  form(): UsageForm | undefined {
+    return this.#firstReport()?.form;
   }
 
   /** Whether a count of the output or a total has been reported, even if it is 0. */
@@ -131,6 +123,11 @@ export class ReportedUsage {
     }
     return undefined;
   }
+}
+
+/** Returns the tokens in a part of a usage, such as the usage of a tool. */
+export function tokensIn(usage: unknown, form: UsageForm): Tokens {
+  return tokensOf(form, new Map(namesOf(form).map((name) => [name, countAt(usage, name)])));
 }
 
 function keepLargest(counts: Counts, name: string, count: number): void {
@@ -164,9 +161,7 @@ function cachedIn(form: UsageForm, counts: Counts): number {
 
 function namesOf(form: UsageForm): string[] {
   const { input, output, total, cacheRead, cacheWrite, cacheWriteLong } = form;
-  const tokens = [input, output, total, cacheRead, cacheWrite, cacheWriteLong];
-  const extras = [form.audioInput, form.audioOutput, form.webSearches];
-  return [...tokens, ...extras].flatMap((one) => one ?? []);
+  return [input, output, total, cacheRead, cacheWrite, cacheWriteLong].flatMap((one) => one ?? []);
 }
 
 function sumOf(results: Iterable<Counts>): Counts {

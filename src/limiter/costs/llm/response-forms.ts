@@ -1,7 +1,11 @@
 /**
  * The table of where the providers of LLM APIs report tokens, text and models in their responses.
  * Paths and sources are the same as in providers.ts.
+ *
+ * The table has the counts that every limit needs, also while a stream runs and without the price
+ * catalog. The catalog extracts the details that only list prices depend on, such as sound.
  */
+import type { Extractor } from './tokens.ts';
 
 /** Where a response reports its tokens. */
 export interface UsageForm {
@@ -22,11 +26,8 @@ export interface UsageForm {
   readonly cacheWrite?: readonly string[];
   /** The part of `cacheWrite` that is kept for an hour. */
   readonly cacheWriteLong?: string;
-  /** The parts of the input and of the output that are sound. */
-  readonly audioInput?: string;
-  readonly audioOutput?: string;
-  /** The number of searches that the provider has made for the model. */
-  readonly webSearches?: string;
+  /** The extractors of the price catalog that understand the details of this form. */
+  readonly extractors?: readonly Extractor[];
   /** Whether `input` includes the tokens of the cache. */
   readonly inputHasCache?: true;
   /** The `type` of the events that can lower the input, because a part of it was in the cache. */
@@ -59,21 +60,45 @@ const CHAT_TEXT = [
 /** The usage in the first event of Anthropic's streams. It does not have the output yet. */
 export const OPENING_USAGE = 'message.usage';
 
+/** Finds the text and the images in the usage of OpenAI's image models. */
+export const IMAGES_EXTRACTOR: Extractor = ['openai', 'images'];
+
+/** The form of Anthropic's usage, and of each of its `iterations`. */
+export const MESSAGES_FORM: UsageForm = {
+  parents: ['usage', 'response.usage', OPENING_USAGE],
+  input: ['input_tokens'],
+  output: ['output_tokens'],
+  total: 'total_tokens',
+  cacheRead: ['cache_read_input_tokens', 'cacheReadInputTokenCount'],
+  cacheWrite: ['cache_creation_input_tokens', 'cacheWriteInputTokens', 'cacheWriteInputTokenCount'],
+  cacheWriteLong: 'cache_creation.ephemeral_1h_input_tokens',
+  inputCorrection: 'message_delta',
+  // Images and transcriptions of OpenAI have this form, too.
+  extractors: [IMAGES_EXTRACTOR, ['openai', 'realtime'], ['aws', 'default']],
+};
+
+/** Servers that rerank report only a total. APIs that are not in this table can have one, too. */
+export const TOTAL_FORM: UsageForm = {
+  parents: ['usage', 'response.usage'],
+  signs: ['total_tokens'],
+  input: [],
+  output: [],
+  total: 'total_tokens',
+};
+
 /** The first form of usage that matches applies. */
 const PROVIDERS: Readonly<Record<string, Provider>> = {
   // Also Azure, vLLM and the many other servers with this API.
   openAi: {
     usage: [
       {
-        parents: ['usage'],
+        parents: ['usage', 'x_groq.usage'],
         input: ['prompt_tokens'],
         output: ['completion_tokens'],
         total: 'total_tokens',
         cacheRead: ['prompt_tokens_details.cached_tokens', 'cache_read_input_tokens'],
         cacheWrite: ['prompt_tokens_details.cache_write_tokens', 'cache_creation_input_tokens'],
-        audioInput: 'prompt_tokens_details.audio_tokens',
-        audioOutput: 'completion_tokens_details.audio_tokens',
-        webSearches: 'server_tool_use.web_search_requests',
+        extractors: [['openai', 'chat']],
         inputHasCache: true,
       },
       {
@@ -85,9 +110,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
         total: 'total_tokens',
         cacheRead: ['input_tokens_details.cached_tokens'],
         cacheWrite: ['input_tokens_details.cache_write_tokens'],
-        audioInput: 'input_tokens_details.audio_tokens',
-        audioOutput: 'output_tokens_details.audio_tokens',
-        webSearches: 'server_tool_use.web_search_requests',
+        extractors: [IMAGES_EXTRACTOR],
         inputHasCache: true,
       },
     ],
@@ -104,29 +127,11 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
   },
 
   anthropic: {
-    usage: [
-      // Names in responses match in any spelling, so this is also `inputTokens` of Bedrock.
-      {
-        parents: ['usage', 'response.usage', OPENING_USAGE],
-        signs: ['input_tokens', 'output_tokens', 'total_tokens'],
-        input: ['input_tokens'],
-        output: ['output_tokens'],
-        total: 'total_tokens',
-        cacheRead: ['cache_read_input_tokens', 'cacheReadInputTokenCount'],
-        cacheWrite: [
-          'cache_creation_input_tokens',
-          'cacheWriteInputTokens',
-          'cacheWriteInputTokenCount',
-        ],
-        cacheWriteLong: 'cache_creation.ephemeral_1h_input_tokens',
-        inputCorrection: 'message_delta',
-        // Transcriptions of OpenAI have this form, too.
-        audioInput: 'input_token_details.audio_tokens',
-        webSearches: 'server_tool_use.web_search_requests',
-      },
-    ],
+    // Names in responses match in any spelling, so this is also `inputTokens` of Bedrock.
+    usage: [MESSAGES_FORM],
     text: ['delta.text', 'delta.thinking', 'delta.partial_json', 'content.text'],
-    model: ['message.model'],
+    // A stream names a fallback model in the block at which that model takes over.
+    model: ['message.model', 'content_block.to.model'],
     serviceTier: ['usage.service_tier', 'message.usage.service_tier'],
     lastEvents: { type: ['message_delta'] },
   },
@@ -140,11 +145,32 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
         output: ['candidatesTokenCount', 'thoughtsTokenCount'],
         total: 'totalTokenCount',
         cacheRead: ['cachedContentTokenCount'],
+        extractors: [['google', 'default']],
+        inputHasCache: true,
+      },
+      // The Interactions API.
+      {
+        parents: ['usage', 'interaction.usage', 'metadata.total_usage'],
+        input: ['total_input_tokens', 'total_tool_use_tokens'],
+        output: ['total_output_tokens', 'total_thought_tokens'],
+        total: 'total_tokens',
+        cacheRead: ['total_cached_tokens'],
         inputHasCache: true,
       },
     ],
-    text: ['candidates.content.parts.text'],
-    model: ['modelVersion'],
+    text: [
+      'candidates.content.parts.text',
+      'steps.content.text',
+      'delta.arguments',
+      'delta.content.text',
+    ],
+    model: ['modelVersion', 'interaction.model'],
+    serviceTier: [
+      'usageMetadata.serviceTier',
+      'usageMetadata.trafficType',
+      'interaction.service_tier',
+    ],
+    lastEvents: { event_type: ['interaction.completed'] },
   },
 
   bedrock: {
@@ -163,6 +189,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
     ],
     text: ['output.message.content.text'],
     model: [],
+    serviceTier: ['serviceTier.type'],
   },
 
   ollama: {
@@ -196,7 +223,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
 
 const ALL = Object.values(PROVIDERS);
 
-export const USAGE_FORMS = ALL.flatMap(({ usage }) => usage);
+export const USAGE_FORMS = [...ALL.flatMap(({ usage }) => usage), TOTAL_FORM];
 export const TEXT_FIELDS = ALL.flatMap(({ text }) => text);
 export const MODEL_FIELDS = ALL.flatMap(({ model }) => model);
 export const SERVICE_TIER_FIELDS = ALL.flatMap(({ serviceTier = [] }) => serviceTier);

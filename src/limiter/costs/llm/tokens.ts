@@ -12,14 +12,31 @@ export interface Tokens {
   readonly output: number;
 }
 
-/** What a call has used that has a price of its own in money, but no weight in tokens. */
-export interface Extras {
-  /** The part of all input tokens, cached or not, that is sound. */
-  readonly audioInput: number;
-  /** The part of the output tokens that is sound. */
-  readonly audioOutput: number;
-  readonly webSearches: number;
+/** The tokens of a call that has used none. */
+export const NO_TOKENS: Tokens = { input: 0, cacheRead: 0, cacheWrite: 0, output: 0 };
+
+/**
+ * What has a price of its own in money, but no weight in tokens. The names are the units of the
+ * price catalog, such as `web_searches`, or `input_audio_tokens` for the input that is sound.
+ */
+export type Extras = Readonly<Record<string, number>>;
+
+/** An extractor of the price catalog: the provider, and the flavor of its API. */
+export type Extractor = readonly [provider: string, flavor: string];
+
+/** The work of one model for a call. Advisors, fallbacks and tools add work of other models. */
+export interface Work {
+  /** It is undefined for the model that the response names, or else the request. */
+  readonly model?: string | undefined;
+  readonly tokens: Tokens;
+  readonly extras?: Extras;
+  /** The usage as the response has it, and the extractors that can find more extras in it. */
+  readonly source?: { readonly usage: object; readonly extractors: readonly Extractor[] };
+  /** Whether the response leaves open that the provider bills this work as it is described. */
+  readonly isAssumed?: boolean;
 }
 
-/** The extras of a call that has only text. */
-export const NO_EXTRAS: Extras = { audioInput: 0, audioOutput: 0, webSearches: 0 };
+/** Returns all input tokens, cached or not. */
+export function inputOf({ input, cacheRead, cacheWrite, cacheWriteLong = 0 }: Tokens): number {
+  return input + cacheRead + cacheWrite + cacheWriteLong;
+}

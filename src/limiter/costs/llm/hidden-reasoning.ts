@@ -1,0 +1,63 @@
+/**
+ * Recognizes calls that may have generated more than their response shows. Models bill their
+ * reasoning as output, but many send none of it, or only a summary. If such a call does not report
+ * its usage, the size of its text says little about its cost.
+ */
+import type { JsonFields } from '../../../request/body/json-fields.ts';
+
+/** The fields with which streams announce a part of the answer, and the types of reasoning. */
+const PART_TYPES = ['item.type', 'content_block.type', 'step.type'];
+const REASONING_TYPE = /^(?:reasoning|thinking|redacted_thinking|thought|compaction)$/;
+/** The fields in which servers for open models send the whole reasoning. */
+const SHOWN_REASONING = [
+  'choices.delta.reasoning_content',
+  'choices.delta.reasoning',
+  'message.thinking',
+  'thinking',
+];
+/** The fields of APIs that do not announce reasoning: chat completions, and `generateContent`. */
+const SILENT_APIS = ['choices', 'candidates'];
+
+/** The fields that {@link ReasoningSigns} reads of a body. */
+export const REASONING_PATHS = [...PART_TYPES, ...SHOWN_REASONING, ...SILENT_APIS];
+
+/** The models that reason unless a request turns it off, and send at most a summary. */
+const HIDING_MODEL =
+  /\bo\d\b|gpt-[5-9](?!.*chat)|gemini-(?:2\.5|[3-9])|grok-[3-9](?!.*non-)|claude-[a-z]+-[5-9]/i;
+/** The other models that reason. They show it only in a stream. */
+const REASONING_MODEL = /think|reason|-r1\b|gpt-oss/i;
+/** Bounds the time of a search in a name that a client has chosen. */
+const MAX_NAME_LENGTH = 256;
+
+/** Collects the signs of reasoning in one response. */
+export class ReasoningSigns {
+  #isAnnounced = false;
+  #isShown = false;
+  #isSilentApi = false;
+
+  /** Reads the body or one of its events. */
+  readObject(json: JsonFields): void {
+    this.#isAnnounced ||= PART_TYPES.some((path) => {
+      const { value } = json.field(path);
+      return typeof value === 'string' && REASONING_TYPE.test(value);
+    });
+    this.#isShown ||= SHOWN_REASONING.some((path) => json.field(path).textBytes > 0);
+    this.#isSilentApi ||= SILENT_APIS.some((path) => json.field(path).names > 0);
+  }
+
+  /** Whether the text that a model has sent may lack its reasoning. */
+  mayBeHiddenBy(model: string | undefined): boolean {
+    if (this.#isAnnounced) return true;
+    if (!this.#isSilentApi) return false;
+    return this.#isShown ? matches(HIDING_MODEL, model) : isReasoningModel(model);
+  }
+}
+
+/** Whether the name of a model shows that it reasons. */
+export function isReasoningModel(model: string | undefined): boolean {
+  return matches(HIDING_MODEL, model) || matches(REASONING_MODEL, model);
+}
+
+function matches(pattern: RegExp, model = ''): boolean {
+  return pattern.test(model.slice(0, MAX_NAME_LENGTH));
+}

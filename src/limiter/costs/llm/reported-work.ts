@@ -1,0 +1,255 @@
+/**
+ * Collects everything besides the plain token counts that changes the bill of a call: the work of
+ * other models, tools that the provider runs, surcharges, and the provider's own bill.
+ *
+ * Only what the extractors of the price catalog cannot find is read here. The parts of a response
+ * are kept as JSON and parsed at its end, because some streams repeat their usage in every event.
+ */
+import type { JsonFields } from '../../../request/body/json-fields.ts';
+import { workOfIterations } from './iterations.ts';
+import { tokensIn } from './reported-usage.ts';
+import type { UsageForm } from './response-forms.ts';
+import { IMAGES_EXTRACTOR, MESSAGES_FORM, USAGE_FORMS } from './response-forms.ts';
+import type { Extras, Tokens, Work } from './tokens.ts';
+import { NO_TOKENS } from './tokens.ts';
+import { arrayAt, countAt, countsIn, isObject, parsed, stringAt, valueAt } from './usage-object.ts';
+
+/** OpenAI's Responses API has its fields at the top of a body, and in `response` of an event. */
+const inResponse = (path: string): string[] => [path, `response.${path}`];
+
+/** The paths of the usage. llama.cpp's `timings` have nothing but counts. */
+const USAGES = [...new Set(USAGE_FORMS.flatMap(({ parents = [] }) => parents))].filter(
+  (path) => path !== 'timings',
+);
+const TOOL_USAGES = inResponse('tool_usage');
+const OUTPUT_TYPES = inResponse('output.type');
+const IMAGE_MODELS = inResponse('tools.model');
+const REFUSALS = ['content.trigger.category', 'content_block.trigger.category'];
+const SEARCH_QUERIES = 'candidates.groundingMetadata.webSearchQueries';
+
+/** The fields that {@link ReportedWork} reads of a body. */
+export const WORK_PATHS = [
+  ...USAGES,
+  ...TOOL_USAGES,
+  ...OUTPUT_TYPES,
+  ...IMAGE_MODELS,
+  ...REFUSALS,
+  SEARCH_QUERIES,
+];
+
+/** The fields of a usage with extras, by their unit in the price catalog. */
+const EXTRA_FIELDS = Object.entries({
+  web_searches: [
+    'server_tool_use.web_search_requests',
+    'server_tool_use_details.web_search_requests',
+  ],
+  input_audio_tokens: ['input_tokens_details.audio_tokens'],
+  output_audio_tokens: ['output_tokens_details.audio_tokens'],
+  output_image_tokens: ['completion_tokens_details.image_tokens'],
+});
+
+/** The lists of Gemini's Interactions API, with the unit of their tokens in the price catalog. */
+const MODALITY_LISTS = Object.entries({
+  input_tokens_by_modality: 'input_*_tokens',
+  tool_use_tokens_by_modality: 'input_*_tokens',
+  cached_tokens_by_modality: 'cache_*_read_tokens',
+  output_tokens_by_modality: 'output_*_tokens',
+});
+const MODALITIES = ['audio', 'image', 'video'];
+
+/** The counts of tools in a usage. Anthropic's `web_fetch` costs only its tokens. */
+const TOOL_COUNT = /^(?:server_(?:side_)?tool_us|num_(?:sources|server_side_tools|search))/;
+const KNOWN_TOOL_COUNT = /\.(?:web_(?:search|fetch)_requests|tool_calls_requested)$/;
+/** The unit of all tools that have no price. */
+const OTHER_TOOLS = 'other_tools';
+
+/** The types of OpenAI's output items that have a price. Responses do not count all of them. */
+const PAID_ITEM = /^"(web_search|file_search|code_interpreter|image_generation)_call"$/;
+/** The default model of OpenAI's image tool, and the tokens of a square image of high quality. */
+const ASSUMED_IMAGE = { model: 'gpt-image-1', tokens: 4_160 };
+
+/** Anthropic's surcharges. The price catalog lacks them, so they are only estimates. */
+const SURCHARGES = [
+  { field: 'speed', value: 'fast', factor: 2 },
+  { field: 'inference_geo', value: 'us', factor: 1.1 },
+];
+
+/** xAI reports its bill in ticks. */
+const TICKS_PER_DOLLAR = 1e10;
+/** Bounds the memory for one response. Anthropic tries only a few fallbacks. */
+const MAX_REFUSALS = 100;
+
+/** What a response says about its bill. */
+export interface Statement {
+  readonly work: readonly Work[];
+  /** The factor by which the list prices of tokens are probably too low, or 1. */
+  readonly surcharge: number;
+  /** The provider's own bill for the whole call, in US dollars. */
+  readonly dollars: number | undefined;
+  /** Whether the usage was too long to read, so that work may be missing. */
+  readonly isIncomplete: boolean;
+}
+
+/** Watches one response for what changes its bill. */
+export class ReportedWork {
+  /** The first and the last usage with any count, as JSON. Some streams end with zeros. */
+  #firstUsage: string | undefined = undefined;
+  #lastUsage: string | undefined = undefined;
+  #toolUsage: string | undefined = undefined;
+  #imageModel: string | undefined = undefined;
+  #isIncomplete = false;
+  #searchQueries = 0;
+  readonly #refusals: unknown[] = [];
+  /** The number of paid output items of each type. Only the last event of a stream lists them. */
+  readonly #items = new Map<string, number>();
+
+  /** Begins to watch `json`, which must want the {@link WORK_PATHS}. */
+  constructor(json: JsonFields) {
+    for (const path of USAGES) json.watch(path, (usage) => this.#keepUsage(path, usage));
+    for (const path of OUTPUT_TYPES) json.watch(path, (type) => this.#countItem(type));
+    for (const path of REFUSALS) json.watch(path, (category) => this.#keepRefusal(category));
+    for (const path of TOOL_USAGES) {
+      json.watch(path, (usage) => {
+        this.#toolUsage = usage;
+      });
+    }
+  }
+
+  /** Reads the body or one of its events. */
+  readObject(json: JsonFields): void {
+    this.#searchQueries = Math.max(this.#searchQueries, json.field(SEARCH_QUERIES).values);
+    for (const path of IMAGE_MODELS) {
+      const { value } = json.field(path);
+      if (typeof value === 'string') this.#imageModel = value;
+    }
+  }
+
+  /** The last usage that has any count, in whichever form. */
+  get usage(): unknown {
+    return parsed(this.#lastUsage);
+  }
+
+  /** Returns the statement for a response whose usage has this form, and these `tokens`. */
+  statement(tokens: Tokens, form: UsageForm | undefined): Statement {
+    const { usage } = this;
+    const opening = this.#firstUsage === this.#lastUsage ? usage : parsed(this.#firstUsage);
+    const tools = parsed(this.#toolUsage);
+
+    const [first = { tokens }, ...others] = workOfIterations(usage, tokens, this.#refusals);
+    const extras = this.#extrasOf(usage, tools);
+    const source = isObject(usage) && { source: { usage, extractors: form?.extractors ?? [] } };
+    const work = [{ ...first, extras, ...source }, ...others, ...this.#workOfTools(tools, extras)];
+
+    let surcharge = 1;
+    for (const { field, value, factor } of SURCHARGES) {
+      if ((stringAt(usage, field) ?? stringAt(opening, field)) === value) surcharge *= factor;
+    }
+    return { work, surcharge, dollars: dollarsIn(usage), isIncomplete: this.#isIncomplete };
+  }
+
+  #keepUsage(path: string, usage: string | undefined): void {
+    if (usage === undefined) this.#isIncomplete = true;
+    if (usage === undefined || !/":[1-9]/.test(usage)) return;
+    // Without streaming, Groq has only statistics about its hardware at this path.
+    if (path.startsWith('x_groq') && this.#lastUsage !== undefined) return;
+
+    this.#firstUsage ??= usage;
+    this.#lastUsage = usage;
+  }
+
+  #countItem(type = ''): void {
+    const tool = PAID_ITEM.exec(type)?.[1];
+    if (tool !== undefined) this.#items.set(tool, this.#itemsOf(tool) + 1);
+  }
+
+  #itemsOf(tool: string): number {
+    return this.#items.get(tool) ?? 0;
+  }
+
+  #keepRefusal(category: string | undefined): void {
+    if (this.#refusals.length < MAX_REFUSALS) this.#refusals.push(parsed(category));
+  }
+
+  /** Returns the extras that the response has counted. */
+  #extrasOf(usage: unknown, tools: unknown): Extras {
+    const extras: Record<string, number> = {};
+    const add = (unit: string, count: number): void => {
+      if (count > 0) extras[unit] = (extras[unit] ?? 0) + count;
+    };
+
+    for (const [unit, paths] of EXTRA_FIELDS) {
+      add(unit, Math.max(...paths.map((path) => countAt(usage, path))));
+    }
+    for (const [list, unit] of MODALITY_LISTS) {
+      for (const entry of arrayAt(usage, list)) {
+        const modality = stringAt(entry, 'modality')?.toLowerCase() ?? '';
+        if (MODALITIES.includes(modality))
+          add(unit.replace('*', modality), countAt(entry, 'tokens'));
+      }
+    }
+    for (const entry of arrayAt(usage, 'grounding_tool_count')) {
+      const isSearch = stringAt(entry, 'type') === 'google_search';
+      add(isSearch ? 'web_searches' : OTHER_TOOLS, countAt(entry, 'count'));
+    }
+
+    // A router can repeat OpenAI's count beside its own.
+    const searches = Math.max(this.#searchQueries, countAt(tools, 'web_search.num_requests'));
+    add('web_searches', searches - (extras['web_searches'] ?? 0));
+    add('storage_searches', this.#itemsOf('file_search'));
+    add(OTHER_TOOLS, this.#itemsOf('code_interpreter') + otherToolsIn(usage, tools));
+    return extras;
+  }
+
+  /** Returns the work of OpenAI's image tool, and the searches that no usage has counted. */
+  #workOfTools(tools: unknown, extras: Extras): Work[] {
+    const work: Work[] = [];
+    const model = this.#imageModel ?? ASSUMED_IMAGE.model;
+    const usage = valueAt(tools, 'image_gen');
+    const images = this.#itemsOf('image_generation');
+    if (isObject(usage) && countsIn(usage).length > 0) {
+      const source = { usage, extractors: [IMAGES_EXTRACTOR] };
+      const tokens = tokensIn(usage, MESSAGES_FORM);
+      work.push({ model, tokens, source, isAssumed: this.#imageModel === undefined });
+    } else if (images > 0) {
+      const tokens = { ...NO_TOKENS, output: images * ASSUMED_IMAGE.tokens };
+      work.push({ model, tokens, isAssumed: true });
+    }
+
+    // An item can also stand for opening a page, which is free.
+    const searches = this.#itemsOf('web_search');
+    const areCounted = 'web_searches' in extras || valueAt(tools, 'web_search') !== undefined;
+    if (searches > 0 && !areCounted) {
+      work.push({ tokens: NO_TOKENS, extras: { web_searches: searches }, isAssumed: true });
+    }
+    return work;
+  }
+}
+
+/** Returns the number of unknown tools that a response has counted. */
+function otherToolsIn(usage: unknown, tools: unknown): number {
+  const inUsage = countsIn(usage).filter(
+    ([path]) => TOOL_COUNT.test(path) && !KNOWN_TOOL_COUNT.test(path),
+  );
+  const inTools = countsIn(tools).filter(([path]) => !/^(?:image_gen|web_search)\./.test(path));
+  return inUsage.length + inTools.length;
+}
+
+/** Returns the bill of OpenRouter, Perplexity or xAI. Elsewhere, a `cost` has an unknown unit. */
+function dollarsIn(usage: unknown): number | undefined {
+  const amount = (path: string): number | undefined => {
+    const value = valueAt(usage, path);
+    return typeof value === 'number' && value >= 0 && value <= Number.MAX_SAFE_INTEGER
+      ? value
+      : undefined;
+  };
+
+  const isOwnKey = valueAt(usage, 'is_byok');
+  if (isOwnKey === false) return amount('cost');
+  if (isOwnKey === true) {
+    // With the user's own key for the model's provider, `cost` is only OpenRouter's fee.
+    const upstream = amount('cost_details.upstream_inference_cost');
+    return upstream === undefined ? undefined : upstream + (amount('cost') ?? 0);
+  }
+  const ticks = amount('cost_in_usd_ticks');
+  return ticks === undefined ? amount('cost.total_cost') : ticks / TICKS_PER_DOLLAR;
+}

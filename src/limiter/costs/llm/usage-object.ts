@@ -1,0 +1,55 @@
+/** Reads parsed parts of a response. A server can send any shape, so nothing here throws. */
+import { MAX_COST } from '../../demands/request-cost.ts';
+
+/** No usage is nested this deeply. The bound keeps the search from overflowing the stack. */
+const MAX_DEPTH = 8;
+
+/** Parses a part of a response. Returns `undefined` if it is missing or invalid. */
+export function parsed(json: string | undefined): unknown {
+  try {
+    return json === undefined ? undefined : JSON.parse(json);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Returns the value at a path such as `cost_details.upstream_inference_cost`. */
+export function valueAt(root: unknown, path: string): unknown {
+  let value = root;
+  for (const name of path.split('.')) value = isObject(value) ? value[name] : undefined;
+  return value;
+}
+
+/** Returns the count at a path, or 0 if the value is not a number from 0 to {@link MAX_COST}. */
+export function countAt(root: unknown, path: string): number {
+  const value = valueAt(root, path);
+  return isCount(value) ? value : 0;
+}
+
+/** Returns the string at a path, or `undefined` if the value is empty or has another type. */
+export function stringAt(root: unknown, path: string): string | undefined {
+  const value = valueAt(root, path);
+  return typeof value === 'string' && value !== '' ? value : undefined;
+}
+
+/** Returns the array at a path, or an empty array. */
+export function arrayAt(root: unknown, path: string): readonly unknown[] {
+  const value = valueAt(root, path);
+  return Array.isArray(value) ? value : [];
+}
+
+/** Returns all counts above 0 in a value, with their paths. */
+export function countsIn(value: unknown, path: string[] = []): [path: string, count: number][] {
+  if (isCount(value)) return [[path.join('.'), value]];
+  if (!isObject(value) || path.length === MAX_DEPTH) return [];
+  return Object.entries(value).flatMap(([name, member]) => countsIn(member, [...path, name]));
+}
+
+/** Whether a value is an object or an array. */
+export function isObject(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null;
+}
+
+function isCount(value: unknown): value is number {
+  return typeof value === 'number' && value > 0 && value <= MAX_COST;
+}
