@@ -42,7 +42,7 @@ export interface Bill {
 export interface ListPrices {
   /** The prices of text. They are fast enough to follow each event of a stream. */
   readonly pricesAt: PricesAt;
-  /** Prices tokens with all their extras. Returns `undefined` if the counts contradict each other. */
+  /** Prices tokens with all their extras. Returns `undefined` if the catalog cannot. */
   readonly billOf: (work: Work) => Bill | undefined;
 }
 
@@ -131,6 +131,9 @@ function listPricesOf(
   if (input === undefined) return undefined;
 
   const billOf = (work: Work): Bill | undefined => {
+    // The catalog would charge nothing for output that has no price.
+    if (work.tokens.output > 0 && !('output_mtok' in listed)) return undefined;
+
     const { other_tools: otherTools = 0, ...extras } = extrasOf(work);
     if (ONE_SEARCH_PER_CALL.test(model.id) && 'web_searches' in extras) extras['web_searches'] = 1;
 

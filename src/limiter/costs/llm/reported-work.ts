@@ -58,7 +58,7 @@ const MODALITY_LISTS = Object.entries({
 const MODALITIES = ['audio', 'image', 'video'];
 
 /** The counts of tools in a usage. Anthropic's `web_fetch` costs only its tokens. */
-const TOOL_COUNT = /^(?:server_(?:side_)?tool_us|num_(?:sources|server_side_tools|search))/;
+const TOOL_COUNT = /^(?:server_?(?:side_)?tool_?us|num_(?:sources|server_side_tools|search))/i;
 const KNOWN_TOOL_COUNT = /\.(?:web_(?:search|fetch)_requests|tool_calls_requested)$/;
 /** The unit of all tools that have no price. */
 const OTHER_TOOLS = 'other_tools';
@@ -251,5 +251,7 @@ function dollarsIn(usage: unknown): number | undefined {
     return upstream === undefined ? undefined : upstream + (amount('cost') ?? 0);
   }
   const ticks = amount('cost_in_usd_ticks');
-  return ticks === undefined ? amount('cost.total_cost') : ticks / TICKS_PER_DOLLAR;
+  if (ticks !== undefined) return ticks / TICKS_PER_DOLLAR;
+  const currency = stringAt(usage, 'cost.currency') ?? 'USD';
+  return currency === 'USD' ? amount('cost.total_cost') : undefined;
 }

@@ -251,6 +251,40 @@ const BILLS: Record<string, [Call, Bill]> = {
     { limit: 'own', model: HAIKU, answer: { usage: { ...ROUTED, cost: 1, is_byok: false } } },
     [11_000, 0, 1],
   ],
+  'the bill of xAI': [
+    { model: 'grok-4', answer: { usage: { ...CHAT, cost_in_usd_ticks: 250_000_000 } } },
+    [25_000, 0, 0],
+  ],
+  'the bill of Perplexity': [
+    { model: 'perplexity/sonar', answer: { usage: { ...CHAT, cost: { total_cost: 0.009 } } } },
+    [9_000, 0, 0],
+  ],
+  'a transcription': [
+    {
+      model: 'gpt-4o-transcribe',
+      answer: { usage: { ...counts(1_000, 100), input_token_details: { audio_tokens: 1_000 } } },
+    },
+    [7_000, 0, 0],
+  ],
+  'a long cache and a tool at Bedrock': [
+    {
+      model: `global.anthropic.${HAIKU}-20251001-v1:0`,
+      answer: {
+        usage: {
+          inputTokens: 1_000,
+          outputTokens: 100,
+          cacheWriteInputTokens: 1_000,
+          cacheDetails: [{ ttl: '1h', inputTokens: 1_000 }],
+          serverToolUsage: { requests: 1 },
+        },
+      },
+    },
+    [3_500, 0, 1],
+  ],
+  'output without a list price': [
+    { model: 'text-embedding-3-small', answer: { usage: CHAT } },
+    [22, 0, 1],
+  ],
   'a cost in an unknown unit': [
     { model: 'gpt-4o', answer: { usage: { ...CHAT, cost: 7 } } },
     [3_500, 0, 0],
