@@ -151,7 +151,8 @@ export class TokenGauge implements Gauge {
     const llm = response?.llm;
     const unknownCounts = llm?.report === undefined ? llm?.usageCounts : undefined;
     const guessed = guessedTokensOf(unknownCounts ?? [], this.#tokensIn(call.arrivedInput));
-    const estimated = estimatedOutputOf(response, llm?.model ?? model, elapsedMs);
+    const reasoner = { model: llm?.model ?? model, asksForReasoning: call.asksForReasoning };
+    const estimated = estimatedOutputOf(response, reasoner, elapsedMs);
     const output = this.#withinBound(Math.max(estimated, guessed.output), llm);
 
     // Counted tokens that exceed the maximum output must have been input.

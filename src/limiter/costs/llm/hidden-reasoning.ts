@@ -29,6 +29,22 @@ const REASONING_MODEL = /think|reason|-r1\b|gpt-oss/i;
 /** Bounds the time of a search in a name that a client has chosen. */
 const MAX_NAME_LENGTH = 256;
 
+/** The fields with which a request asks for reasoning, unless their value turns it off. */
+export const REASONING_OPTIONS = ['reasoning_effort', 'reasoning.effort', 'thinking.type', 'think'];
+const TURNED_OFF: readonly unknown[] = [undefined, null, false, 'none', 'disabled'];
+
+/** What is known about the reasoning of a call apart from its response body. */
+export interface Reasoner {
+  /** The model that the response names, or else the request. */
+  readonly model: string | undefined;
+  readonly asksForReasoning: boolean;
+}
+
+/** Whether a request turns reasoning on. `json` must want the {@link REASONING_OPTIONS}. */
+export function asksForReasoning(json: JsonFields | undefined): boolean {
+  return REASONING_OPTIONS.some((path) => !TURNED_OFF.includes(json?.field(path).value));
+}
+
 /** Collects the signs of reasoning in one response. */
 export class ReasoningSigns {
   #isAnnounced = false;
@@ -46,16 +62,16 @@ export class ReasoningSigns {
   }
 
   /** Whether the text that a model has sent may lack its reasoning. */
-  mayBeHiddenBy(model: string | undefined): boolean {
+  mayBeHiddenBy(call: Reasoner): boolean {
     if (this.#isAnnounced) return true;
     if (!this.#isSilentApi) return false;
-    return this.#isShown ? matches(HIDING_MODEL, model) : isReasoningModel(model);
+    return this.#isShown ? matches(HIDING_MODEL, call.model) : mayReason(call);
   }
 }
 
-/** Whether the name of a model shows that it reasons. */
-export function isReasoningModel(model: string | undefined): boolean {
-  return matches(HIDING_MODEL, model) || matches(REASONING_MODEL, model);
+/** Whether a call asks for reasoning, or the name of its model shows that it reasons. */
+export function mayReason({ model, asksForReasoning }: Reasoner): boolean {
+  return asksForReasoning || matches(HIDING_MODEL, model) || matches(REASONING_MODEL, model);
 }
 
 function matches(pattern: RegExp, model = ''): boolean {

@@ -19,6 +19,7 @@ import type { JsonFields, MemberSpan } from '../../../request/body/json-fields.t
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';
 import { endpointOf, modelInPath } from './endpoint.ts';
+import { asksForReasoning, REASONING_OPTIONS } from './hidden-reasoning.ts';
 import { answerCountOf, outputBoundOf, unchanged } from './output-bound.ts';
 import type { Endpoint } from './providers.ts';
 import { ANSWER_COUNTS, ENDPOINTS, OVERRIDING_MAXIMUMS } from './providers.ts';
@@ -38,6 +39,7 @@ export const LLM_REQUEST_PATHS = [
     ...ENDPOINTS.flatMap(({ background }) => background ?? []),
     ...OVERRIDING_MAXIMUMS,
     ...ANSWER_COUNTS,
+    ...REASONING_OPTIONS,
     'model',
     'prompt',
     'service_tier',
@@ -80,6 +82,8 @@ export class LlmRequest {
   readonly answers: number = 1;
   /** Why the maximum that the request needs cannot be added to it, if that is so. */
   readonly obstacle: 'signed' | 'not-json' | undefined = undefined;
+  /** Whether the request turns reasoning on. */
+  readonly asksForReasoning: boolean;
   readonly #request: LimitedRequest;
   readonly #endpoint: Endpoint;
   /** The bytes of text in the body. It is undefined if the body could not be read. */
@@ -103,6 +107,7 @@ export class LlmRequest {
     const endpoint = endpointOf(request);
     this.#request = request;
     this.#endpoint = endpoint;
+    this.asksForReasoning = asksForReasoning(body?.json);
     this.#textBytes = textBytesOf(body, endpoint);
 
     const { maximums } = endpoint;

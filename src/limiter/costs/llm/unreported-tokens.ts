@@ -3,7 +3,8 @@
  * no usage, or has a usage in an unknown form. An estimate depends only on the call itself.
  */
 import type { ObservedResponse } from '../observed-response.ts';
-import { isReasoningModel } from './hidden-reasoning.ts';
+import type { Reasoner } from './hidden-reasoning.ts';
+import { mayReason } from './hidden-reasoning.ts';
 import type { LlmResponse } from './llm-response.ts';
 
 /** The output of a call that was lost before any of its text: a short answer. */
@@ -22,19 +23,15 @@ const TOKEN_NAME = /token/i;
 const INPUT_NAME = /input|prompt|(?:^|[._])in(?:$|[._])/i;
 const OUTPUT_NAME = /output|completion|generat|(?:^|[._])out(?:$|[._])/i;
 
-/**
- * Estimates the output of a call from its text and its duration, without regard to its maximum.
- *
- * @param model the model that the response names, or else the request
- */
+/** Estimates the output of a call from its text and duration, without regard to its maximum. */
 export function estimatedOutputOf(
   response: ObservedResponse | undefined,
-  model: string | undefined,
+  call: Reasoner,
   elapsedMs: number,
 ): number {
   const llm = response?.llm;
   const seen = llm?.estimatedOutput ?? 0;
-  const hidden = seen === 0 ? unseenOutputOf(response, model) : hiddenBesideText(llm, model);
+  const hidden = seen === 0 ? unseenOutputOf(response, call) : hiddenBesideText(llm, call);
   if (hidden === 0) return seen;
 
   const seconds = Math.floor(elapsedMs / 1_000 / STEP_SECONDS) * STEP_SECONDS;
@@ -42,20 +39,20 @@ export function estimatedOutputOf(
 }
 
 /** Returns the least output of a call that has sent no text. */
-function unseenOutputOf(response: ObservedResponse | undefined, model: string | undefined): number {
+function unseenOutputOf(response: ObservedResponse | undefined, call: Reasoner): number {
   if (response?.isComplete) return 0;
 
   const llm = response?.llm;
   if (llm?.hasFailed) return UNSEEN_OUTPUT_TOKENS;
   // A stream that has begun and stays silent is probably reasoning, whatever its model is called.
   if (llm?.isStream) return STREAM_REASONING_TOKENS;
-  return isReasoningModel(model) ? WHOLE_REASONING_TOKENS : UNSEEN_OUTPUT_TOKENS;
+  return mayReason(call) ? WHOLE_REASONING_TOKENS : UNSEEN_OUTPUT_TOKENS;
 }
 
 /** Returns the least reasoning that is missing from the text of a response. */
-function hiddenBesideText(llm: LlmResponse | undefined, model: string | undefined): number {
+function hiddenBesideText(llm: LlmResponse | undefined, call: Reasoner): number {
   if (llm === undefined || llm.hasFailed || llm.countsOutput) return 0;
-  return llm.reasoning.mayBeHiddenBy(model) ? STREAM_REASONING_TOKENS : 0;
+  return llm.reasoning.mayBeHiddenBy(call) ? STREAM_REASONING_TOKENS : 0;
 }
 
 /**

@@ -337,6 +337,14 @@ const CUT_OFF: Record<string, [Call, output: number]> = {
     1_025,
   ],
   'a stream that is still silent': [{ model: 'm', answer: [{ choices: [] }] }, 1_024],
+  'an unknown model that is asked to reason': [
+    { model: 'm', fields: { reasoning_effort: 'high' }, answer: WORDS },
+    1_074,
+  ],
+  'an unknown model that is asked not to reason': [
+    { model: 'm', fields: { reasoning_effort: 'none' }, answer: WORDS },
+    50,
+  ],
   'a low maximum': [{ model: 'o3', fields: { max_tokens: 300 }, answer: [REASONING] }, 300],
   'a failure of the server': [{ model: 'o3', answer: [...WORDS, { error: {} }] }, 50],
   'a response without its end': [{ model: 'o3', answer: {} }, 4_096],
