@@ -341,7 +341,7 @@ export class JsonFields {
   #readName(token: string, parent: Place | undefined): void {
     this.state = token.startsWith('"') ? 'separator' : 'invalid';
     this.#place = undefined;
-    if (parent === undefined) return;
+    if (parent === undefined || parent.wanted.members.size === 0) return;
 
     const name = this.#parse(token);
     if (this.#onObject === undefined) this.#compared++;
