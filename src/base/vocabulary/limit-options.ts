@@ -11,5 +11,15 @@ export const PRIORITIES = ['high', 'normal', 'low'] as const;
 export type Priority = (typeof PRIORITIES)[number];
 
 /** The kinds of requests to LLM APIs whose tokens no response reports in a readable form. */
-export const UNMETERED = ['background', 'batches', 'binary-streams', 'websockets'] as const;
+export const UNMETERED = [
+  'background',
+  'batches',
+  'binary-streams',
+  'fine-tuning',
+  'realtime',
+  'response-filters',
+  'runs',
+  'videos',
+  'websockets',
+] as const;
 export type Unmetered = (typeof UNMETERED)[number];

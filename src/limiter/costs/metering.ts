@@ -85,7 +85,8 @@ export class Metering implements Meter, Charges {
     if (unread === undefined) return undefined;
 
     const gauge = this.#gaugeOf(unread, requestUnits);
-    if ('kind' in gauge) return gauge;
+    // A job that `allowUnmetered` lets pass needs no price. Most jobs name no model.
+    if ('kind' in gauge) return this.#call?.startsJob ? unread : gauge;
 
     const reservation = reservationOf(limit, gauge, smallestCapacity(rates));
     if ('kind' in reservation) return reservation;
@@ -287,7 +288,7 @@ function modelOf(call: LlmRequest, { isMoney }: Limit): string | undefined {
   try {
     return call.model;
   } catch (error) {
-    if (isMoney || !(error instanceof AmbiguousField)) throw error;
+    if ((isMoney && !call.startsJob) || !(error instanceof AmbiguousField)) throw error;
     return undefined;
   }
 }

@@ -15,19 +15,23 @@ const DATA_URL = /^data:([^,"]*);base64,/;
 const NOT_BASE64 = /[^\w+/=\\-]/;
 /** The names of the fields beside a file that describe its content. */
 const TYPE_NAME = /^(?:type|media_type|mime_?type)$/i;
+const FORMAT_NAME = /^(?:format|file_?name)$/i;
 /** The tokens of such files grow with their size. A type with escapes could be one of them. */
-const TEXT_TYPE = /^text|[/+](?:json|xml|yaml|javascript)\b|\\u/i;
+const TEXT_TYPE = /^ *text|[/+-](?:(?:nd)?json|xml|yaml|toml|javascript|typescript|csv|sql)\b|\\u/i;
+/** A format, or the extension of a file name. Ollama's `format: json` describes the response. */
+const TEXT_FORMAT = /(?:^|\.)(?:txt|[ct]sv|md|html?)$|\.(?:jsonl?|xml|ya?ml|log|sql|py|[jt]s)$/i;
 
 const QUOTE = '"'.charCodeAt(0);
 const BACKSLASH = '\\'.charCodeAt(0);
 const COLON = ':'.charCodeAt(0);
 const COMMA = ','.charCodeAt(0);
 const OPENING_BRACE = '{'.charCodeAt(0);
+const OPENING_BRACKET = '['.charCodeAt(0);
 const CLOSING_BRACE = '}'.charCodeAt(0);
 
 /** A string that consists of Base64 or of a data URL, and is not declared to be text. */
 export interface EmbeddedFile {
-  /** The names that lead to the string, such as `messages.content.source.data`. */
+  /** The names that lead to the string, such as `messages[].content[].source.data`. */
   readonly path: string;
   readonly bytes: number;
 }
@@ -36,9 +40,12 @@ export interface EmbeddedFile {
 interface OpenObject {
   /** The name of the current member. */
   name: string;
-  /** Whether a member declares the content of the object to be text. */
+  /** Whether the value of the current member is an array. */
+  isArray: boolean;
+  /** Whether a member declares the content of the object to be text, at any depth. */
   isText: boolean;
-  readonly files: EmbeddedFile[];
+  /** How many files had been found when the object began. */
+  readonly filesBefore: number;
 }
 
 /** Finds the files in a valid JSON object. The caller knows at which paths servers take files. */
@@ -90,15 +97,18 @@ class FileSearch {
       this.#stringStart = this.at + 1;
     } else if (byte === COLON) {
       this.#object.name = this.#label();
+      this.#object.isArray = false;
       this.#followsColon = true;
+    } else if (byte === OPENING_BRACKET) {
+      this.#object.isArray = true;
     } else if (byte === COMMA) {
       this.#followsColon = false;
     } else if (byte === OPENING_BRACE) {
-      this.#open.push({ name: '', isText: false, files: [] });
+      this.#open.push({ name: '', isArray: false, isText: false, filesBefore: this.files.length });
       this.#followsColon = false;
     } else if (byte === CLOSING_BRACE) {
       const closed = this.#open.pop();
-      if (closed?.isText === false) this.files.push(...closed.files);
+      if (closed?.isText) this.files.length = closed.filesBefore;
     }
   }
 
@@ -107,8 +117,18 @@ class FileSearch {
     this.#stringEnd = this.at;
 
     const object = this.#object;
-    const isType = this.#followsColon && TYPE_NAME.test(object.name);
-    if (isType && TEXT_TYPE.test(this.#label())) object.isText = true;
+    if (this.#followsColon && this.#declaresText(object.name)) object.isText = true;
+  }
+
+  /** Whether the last string, as the value of a member with this name, describes text. */
+  #declaresText(name: string): boolean {
+    // A name with escapes could be any name.
+    const isEscaped = name.includes('\\');
+    if ((isEscaped || TYPE_NAME.test(name)) && TEXT_TYPE.test(this.#label())) return true;
+    if (!isEscaped && !FORMAT_NAME.test(name)) return false;
+
+    const start = Math.max(this.#stringStart, this.#stringEnd - MAX_LABEL_BYTES);
+    return TEXT_FORMAT.test(this.#content.toString('latin1', start, this.#stringEnd));
   }
 
   /** Keeps the last string if it is Base64, or the data URL of something other than text. */
@@ -119,8 +139,8 @@ class FileSearch {
     const end = yield* findByte(this.#content, NOT_BASE64, this.#stringStart + prefix.length);
     if (end !== this.#stringEnd) return;
 
-    const path = this.#open.map(({ name }) => name).join('.');
-    this.#object.files.push({ path, bytes: end - this.#stringStart });
+    const path = this.#open.map(({ name, isArray }) => (isArray ? `${name}[]` : name)).join('.');
+    this.files.push({ path, bytes: end - this.#stringStart });
   }
 
   /** Returns the beginning of the last string. */

@@ -338,7 +338,7 @@ describe('LLM tokens', () => {
   });
 
   it('text is not free if the client has the count of the output left out', () => {
-    const { set, local } = tokens();
+    const { set, local } = tokens({ allowUnmetered: ['response-filters'] });
     const body = { response_fields: ['content', 'tokens_evaluated'] };
     const answer = JSON.stringify({ content: 'word'.repeat(500), tokens_evaluated: 7 });
     respond(allowed(set.decide(post(set, body, '/completion'))), 200, [], answer);

@@ -8,8 +8,11 @@ import { posix } from 'node:path';
 import { percentDecoded } from '../../../base/text/percent-decoding.ts';
 import type { LimitedRequest } from '../../../request/limited-request.ts';
 import type { Endpoint } from './providers.ts';
-import { ENDPOINTS, OTHER_ENDPOINT } from './providers.ts';
+import { OTHER_ENDPOINT, PROVIDER_ENDPOINTS } from './providers.ts';
+import { TOKENLESS_ENDPOINTS } from './tokenless-endpoints.ts';
 
+export const ENDPOINTS = [...PROVIDER_ENDPOINTS, ...TOKENLESS_ENDPOINTS];
+const DISTINCTIVE = ENDPOINTS.filter(({ hasCommonPath }) => !hasCommonPath);
 const FREE = ENDPOINTS.filter(({ isFree }) => isFree);
 const NOT_FREE = ENDPOINTS.filter(({ isFree }) => !isFree);
 /** A path that all servers divide into the same segments. Its length bounds the work for it. */
@@ -19,8 +22,11 @@ const MODELS_PATH = /\/(?:v1|v1beta|openai)\/models(?:\/[^/]+)?$/;
 
 /** Whether a request goes to a known path of an LLM API. This does not read the body. */
 export function hasLlmPath(request: LimitedRequest): boolean {
-  if (request.method === 'POST') return endpointOf(request) !== OTHER_ENDPOINT;
-  return MODELS_PATH.test(request.upstreamPath ?? request.forwardedPath ?? request.path);
+  if (request.method !== 'POST') {
+    return MODELS_PATH.test(request.upstreamPath ?? request.forwardedPath ?? request.path);
+  }
+  const path = lenientPath(request.upstreamPath ?? request.path);
+  return DISTINCTIVE.some((endpoint) => endpoint.path.test(path));
 }
 
 /** Returns the endpoint of a POST request. */

@@ -18,11 +18,13 @@ import { FILE_BYTES } from '../../../request/body/embedded-files.ts';
 import type { JsonFields, MemberSpan } from '../../../request/body/json-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';
-import { endpointOf, modelInPath } from './endpoint.ts';
+import { ENDPOINTS, endpointOf, modelInPath } from './endpoint.ts';
 import { asksForReasoning, REASONING_OPTIONS } from './hidden-reasoning.ts';
-import { answerCountOf, outputBoundOf, unchanged } from './output-bound.ts';
+import { answerCountOf, outputBoundOf } from './output-bound.ts';
 import type { Endpoint } from './providers.ts';
-import { ANSWER_COUNTS, ENDPOINTS, OVERRIDING_MAXIMUMS } from './providers.ts';
+import { ANSWER_COUNTS, OVERRIDING_MAXIMUMS } from './providers.ts';
+import { RESPONSE_FIELDS } from './response-filters.ts';
+import { hasUnseenCosts } from './unseen-costs.ts';
 import { UsageEventFilter } from './usage-event-filter.ts';
 
 const STREAM_OPTIONS = 'stream_options';
@@ -36,6 +38,8 @@ const OPENING_BRACE = '{'.charCodeAt(0);
 export const LLM_REQUEST_PATHS = [
   ...new Set([
     ...ENDPOINTS.flatMap(({ maximums = [] }) => maximums),
+    ...ENDPOINTS.flatMap(({ readOnlyMaximums = [] }) => readOnlyMaximums),
+    ...ENDPOINTS.flatMap(({ costsWith = [] }) => costsWith),
     ...ENDPOINTS.flatMap(({ background }) => background ?? []),
     ...OVERRIDING_MAXIMUMS,
     ...ANSWER_COUNTS,
@@ -44,15 +48,23 @@ export const LLM_REQUEST_PATHS = [
     'prompt',
     'service_tier',
     'stream',
+    RESPONSE_FIELDS,
     STREAM_OPTIONS,
     INCLUDE_USAGE,
   ]),
 ];
 
-/** Whether a request may use tokens, so that it needs a unit left. This does not read the body. */
+/** Whether a request may use tokens, so that it needs a unit left. Its body may be unread. */
 export function usesTokens(request: LimitedRequest): boolean {
   if (opensWebSocket(request)) return true;
-  return request.method === 'POST' && endpointOf(request).isFree !== true;
+  if (request.method !== 'POST') return false;
+
+  const { isFree, costsWith } = endpointOf(request);
+  if (!isFree) return true;
+  if (costsWith === undefined || request.header('content-length') === '0') return false;
+
+  const json = request.body?.json;
+  return json === undefined || costsWith.some((name) => json.field(name).names > 0);
 }
 
 /** Whether a request asks for an upgrade to WebSocket. */
@@ -79,7 +91,7 @@ export class LlmRequest {
   /** The most tokens that the output can have. It is undefined if the output has no bound. */
   readonly output: number | undefined;
   /** How many answers the request asks for. It is 1 if that cannot be read. */
-  readonly answers: number = 1;
+  readonly answers: number;
   /** Why the maximum that the request needs cannot be added to it, if that is so. */
   readonly obstacle: 'signed' | 'not-json' | undefined = undefined;
   /** Whether the request turns reasoning on. */
@@ -110,16 +122,10 @@ export class LlmRequest {
     this.asksForReasoning = asksForReasoning(body?.json);
     this.#textBytes = textBytesOf(body, endpoint);
 
-    const { maximums } = endpoint;
-    const { tokens, additions } =
-      maximums === undefined || body?.json === undefined
-        ? unchanged(undefined)
-        : outputBoundOf(body, body.json, maximums, maxOutput);
+    const { tokens, additions } = outputBoundOf(body, endpoint, maxOutput);
     this.output = tokens;
-    if (maximums === undefined || body === undefined) return;
-
-    const hasAnswers = body.json !== undefined && maximums.length > 0;
-    if (hasAnswers) this.answers = answerCountOf(body, body.json);
+    this.answers = answerCountOf(body, endpoint);
+    if (endpoint.maximums === undefined || body === undefined) return;
 
     if (body.json === undefined) {
       // Some servers read JSON whatever the Content-Type says.
@@ -153,6 +159,21 @@ export class LlmRequest {
   /** Whether {@link input} measures plain text. A compressed body has more tokens in a byte. */
   get isInputText(): boolean {
     return this.#textBytes !== undefined;
+  }
+
+  /**
+   * Whether the call can cost far more than {@link input} and {@link output} suggest, because of
+   * documents, stored conversations or tools of the provider. Read it before the response begins.
+   */
+  get hasUnseenCosts(): boolean {
+    const { body } = this.#request;
+    return body?.json !== undefined && hasUnseenCosts(body.content);
+  }
+
+  /** Whether the call only starts work that the provider does and bills later, such as a batch. */
+  get startsJob(): boolean {
+    const { unmetered } = this.#endpoint;
+    return unmetered !== undefined && unmetered !== 'binary-streams';
   }
 
   /**
@@ -237,7 +258,7 @@ function textBytesOf(body: RequestFields | undefined, endpoint: Endpoint): numbe
 
   let bytes = body.content.length;
   for (const file of body.files) {
-    if (endpoint.files?.includes(file.path)) bytes -= file.bytes - FILE_BYTES;
+    if (endpoint.files?.test(file.path)) bytes -= file.bytes - FILE_BYTES;
   }
   return bytes;
 }

@@ -6,6 +6,7 @@
 import type { JsonFields } from '../../../request/body/json-fields.ts';
 import type { RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';
+import type { Endpoint } from './providers.ts';
 import { ANSWER_COUNTS, OVERRIDING_MAXIMUMS } from './providers.ts';
 
 /** The bound of the output of a request. */
@@ -20,25 +21,48 @@ export interface OutputBound {
 }
 
 /** The bound of a request that stays as it is. */
-export function unchanged(tokens: number | undefined): OutputBound {
+function unchanged(tokens: number | undefined): OutputBound {
   return { tokens, additions: [''] };
 }
 
 /**
- * Finds the bound of a request with a JSON body.
+ * Finds the bound of a request.
  *
- * @param names the maximums that the endpoint knows
  * @param maxOutput the maximum for a request without one. If it is undefined, nothing is added.
  * @throws AmbiguousField if a field is repeated, or has no clear meaning
  */
 export function outputBoundOf(
+  body: RequestFields | undefined,
+  endpoint: Endpoint,
+  maxOutput: number | undefined,
+): OutputBound {
+  const { maximums, readOnlyMaximums, longAnswer } = endpoint;
+  // With `reserve: max`, the operator's `maxOutput` stands in for each unknown maximum.
+  if (longAnswer !== undefined && maxOutput === undefined) {
+    return unchanged(timesAnswers(longAnswer, body));
+  }
+
+  const names = maximums ?? readOnlyMaximums;
+  if (names?.length === 0) return unchanged(0);
+  if (names === undefined || body?.json === undefined) return unchanged(undefined);
+
+  const least = endpoint.allowsZero ? 0 : 1;
+  return namedBoundOf(body, body.json, names, least, maximums && maxOutput);
+}
+
+/**
+ * @param names the maximums that the endpoint knows
+ * @param least the lowest value that the endpoint reads as a maximum
+ */
+function namedBoundOf(
   body: RequestFields,
   json: JsonFields,
   names: readonly string[],
+  least: number,
   maxOutput: number | undefined,
 ): OutputBound {
-  if (names.length === 0) return unchanged(0);
-
+  const isMaximum = (value: unknown): value is number =>
+    typeof value === 'number' && Number.isInteger(value) && value >= least;
   const present = [...new Set([...names, ...OVERRIDING_MAXIMUMS])].filter(
     (name) => body.field(name) !== undefined,
   );
@@ -47,8 +71,7 @@ export function outputBoundOf(
   const most = given.length > 0 ? Math.max(...given) : maxOutput;
   if (most === undefined) return unchanged(undefined);
 
-  // The product must stay finite, because infinity times a price of 0 is not a number.
-  const tokens = Math.min(most * answerCountOf(body, json), Number.MAX_SAFE_INTEGER);
+  const tokens = timesAnswers(most, body);
   const exceeding = present.filter((name) => {
     const { value } = json.field(name);
     return !isMaximum(value) || value > most;
@@ -67,12 +90,18 @@ export function outputBoundOf(
  *
  * @throws AmbiguousField if a field is repeated, or has no clear meaning
  */
-export function answerCountOf(body: RequestFields, json: JsonFields): number {
-  return Math.min(answersOf(body) * promptsOf(json), Number.MAX_SAFE_INTEGER);
+export function answerCountOf(body: RequestFields | undefined, endpoint: Endpoint): number {
+  const names = endpoint.maximums ?? endpoint.readOnlyMaximums ?? [];
+  return names.length > 0 || endpoint.longAnswer !== undefined ? timesAnswers(1, body) : 1;
 }
 
-function isMaximum(value: unknown): value is number {
-  return typeof value === 'number' && Number.isInteger(value) && value > 0;
+/** Multiplies the tokens of one answer by the number of answers that a request asks for. */
+function timesAnswers(tokens: number, body: RequestFields | undefined): number {
+  if (body === undefined) return tokens;
+
+  const prompts = body.json === undefined ? 1 : promptsOf(body.json);
+  // The product must stay finite, because infinity times a price of 0 is not a number.
+  return Math.min(tokens * answersOf(body) * prompts, Number.MAX_SAFE_INTEGER);
 }
 
 /** Returns the number of answers that are generated for each prompt. */

@@ -5,6 +5,7 @@ import type { Limit } from '../../compiling/limit.ts';
 import type { InvalidRequest } from '../../demands/demands.ts';
 import { endpointOf } from './endpoint.ts';
 import { LlmRequest, mayBeTrue, opensWebSocket } from './llm-request.ts';
+import { adviceOnFilter } from './response-filters.ts';
 
 /**
  * A body that cannot be read is estimated at a token for each byte. From this size on, that is more
@@ -16,6 +17,11 @@ const SUBJECTS: Readonly<Record<Unmetered, string>> = {
   background: 'background responses, which are generated after the request has ended',
   batches: 'batches, which are processed after the request has ended',
   'binary-streams': 'the binary event streams of Bedrock',
+  'fine-tuning': 'fine-tuning jobs, which run after the request has ended',
+  realtime: 'Realtime sessions, which do not pass through the gateway',
+  'response-filters': 'calls that remove the token counts from their response',
+  runs: 'runs of assistants, agents, evals and containers, which go on after the request has ended',
+  videos: 'videos, which are generated after the request has ended',
   websockets: 'WebSocket connections',
 };
 
@@ -42,7 +48,18 @@ export function refusalOfLlmCall(
   }
   if (request.method !== 'POST') return undefined;
 
-  return refuseUnmetered(limit, request) ?? refuseUnbounded(limit, request);
+  return (
+    refuseUnmetered(limit, request) ??
+    refuseFiltered(limit, request) ??
+    refuseUnbounded(limit, request)
+  );
+}
+
+function refuseFiltered(limit: Limit, request: LimitedRequest): InvalidRequest | undefined {
+  if (limit.allowUnmetered.includes('response-filters')) return undefined;
+
+  const advice = adviceOnFilter(request, endpointOf(request));
+  return advice === undefined ? undefined : unmetered(limit, 'response-filters', `${advice} `);
 }
 
 function refuseUnmetered(limit: Limit, request: LimitedRequest): InvalidRequest | undefined {

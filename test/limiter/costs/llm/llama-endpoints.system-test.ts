@@ -33,11 +33,18 @@ test('the own API of llama.cpp is charged exactly', async () => {
   const single = await post('/completion', { prompt: 'one two' });
   const several = await post('/completion', { prompt: ['one two', 'three'] });
   const stream = await post('/completion', { prompt: 'one two', stream: true });
+  const filtered = await post('/completion', {
+    prompt: 'one two',
+    n_predict: 3,
+    response_fields: ['content', 'tokens_evaluated', 'tokens_predicted'],
+  });
 
   const lastEvent = stream.slice(stream.lastIndexOf('data: ') + 'data: '.length);
-  const results: Result[] = [single, several, lastEvent].flatMap((json) => JSON.parse(json));
+  const results: Result[] = [single, several, lastEvent, filtered].flatMap((json) =>
+    JSON.parse(json),
+  );
   const total = results.reduce((sum, one) => sum + one.tokens_evaluated + one.tokens_predicted, 0);
-  assert.equal(results.length, 4);
+  assert.equal(results.length, 5);
   await eventually(`${total} tokens are charged`, async () => {
     const reply = await request({ port: app.adminPort, path: '/v1/limits/tokens/keys/global' });
     return JSON.parse(reply.text()).counters[0].remaining === QUOTA - total || undefined;

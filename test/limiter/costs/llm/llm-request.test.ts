@@ -111,7 +111,7 @@ test('whatever may be a stream is asked for its usage, unless it asks exactly', 
   }
 });
 
-test('other endpoints are never changed, so their output has no bound', () => {
+test('other endpoints are never changed, and max_tokens does not bound their output', () => {
   for (const path of ['/v1/responses/compact', '/v1/images/generations', '/api/chat', '/other']) {
     const call = callOf(path, '{"stream":true,"max_tokens":1}', { maxOutput: 50 });
     assert.deepEqual([call.body, call.output], [undefined, undefined], path);
@@ -157,6 +157,83 @@ test('the output is bounded by the largest maximum, for each answer', () => {
   assert.equal(callOf('/v1/embeddings', '{"input":"a"}').output, 0);
 });
 
+test('the maximums of other APIs are read, and their requests stay as they are', () => {
+  const gemini = '/v1beta/models/m:streamGenerateContent';
+  const outputs: [string, object, number | undefined][] = [
+    [gemini, { generationConfig: { maxOutputTokens: 100 } }, 100],
+    [gemini, { generation_config: { max_output_tokens: 100, candidate_count: 3 } }, 300],
+    [gemini, { generationConfig: { max_output_tokens: 100 } }, 100],
+    [gemini, { generationConfig: { maxOutputTokens: 0 } }, undefined],
+    [gemini, { generationConfig: { MaxOutputTokens: 1 } }, undefined],
+    [gemini, { max_tokens: 1 }, undefined],
+    ['/v1beta/interactions', { generation_config: { max_output_tokens: 100 } }, 100],
+    ['/anthropic/models/claude:streamRawPredict', { max_tokens: 100 }, 100],
+    ['/model/m/converse', { inferenceConfig: { maxTokens: 100 } }, 100],
+    [
+      '/model/m/converse',
+      { inferenceConfig: { maxTokens: 1 }, additionalModelRequestFields: { max_tokens: 900 } },
+      900,
+    ],
+    ['/model/m/invoke', { max_tokens: 100 }, 100],
+    ['/model/m/invoke', { max_gen_len: 100 }, 100],
+    ['/model/m/invoke', { textGenerationConfig: { maxTokenCount: 100 } }, 100],
+    ['/api/chat', { options: { num_predict: 100 } }, 100],
+    ['/api/generate', { options: { num_predict: -1 } }, undefined],
+    ['/completion', { n_predict: 100, prompt: ['a', 'b'] }, 200],
+    ['/completion', { n_predict: -1, max_tokens: 1 }, undefined],
+    ['/api/chat', {}, undefined],
+  ];
+  for (const [path, fields, output] of outputs) {
+    const body = JSON.stringify({ ...fields, stream: true });
+    for (const maxOutput of [undefined, 50]) {
+      const call = callOf(path, body, { maxOutput });
+      assert.deepEqual(
+        [call.output, call.body, call.obstacle],
+        [output, undefined, undefined],
+        body,
+      );
+    }
+  }
+  assert.equal(callOf(gemini, '{"generationConfig":{"candidateCount":4}}').answers, 4);
+});
+
+test('a conversation is read however many messages it has', () => {
+  const messages = Array.from({ length: 5_000 }, () => ({ role: 'user', content: 'Hello' }));
+  assert.equal(chat(JSON.stringify({ messages, max_tokens: 7 })).output, 7);
+});
+
+test('endpoints that generate no tokens have no output', () => {
+  for (const path of [
+    '/v1/rerank',
+    '/v2/embed',
+    '/api/embed',
+    '/embedding',
+    '/v1beta/cachedContents',
+    '/v1beta/models/m:embedContent',
+    '/v1beta/models/m:batchEmbedContents',
+    '/publishers/google/models/text-embedding-005:predict',
+    '/model/amazon.titan-embed-text-v2%3A0/invoke',
+  ]) {
+    assert.equal(callOf(path, '{}').output, 0, path);
+  }
+  assert.equal(callOf('/model/embed/model/claude/invoke', '{}').output, undefined);
+});
+
+test('images and sound are expected to be shorter than the longest text', () => {
+  assert.equal(callOf('/v1/audio/speech', '{}').output, 8_192);
+  assert.equal(callOf('/v1/images/generations', '{"n":3}').output, 3 * 8_192);
+});
+
+test('a maximum of 0 warms up the cache of Anthropic, and is left alone', () => {
+  for (const maxOutput of [undefined, 50]) {
+    const call = callOf('/v1/messages', '{"max_tokens":0}', { maxOutput });
+    assert.deepEqual([call.output, call.body], [0, undefined]);
+  }
+  // Other servers read 0 as no maximum.
+  assert.match(String(chat('{"max_tokens":0}', { maxOutput: 50 }).body), /"max_tokens":50/);
+  assert.equal(callOf('/v1/messages', '{"max_tokens":0,"n_predict":900}').output, undefined);
+});
+
 test('the input has at most one token for each byte, except for files', () => {
   const text = `{"messages":[{"content":"${'word '.repeat(10_000)}"}]}`;
   assert.equal(chat(text).input, text.length);
@@ -170,7 +247,33 @@ test('the input has at most one token for each byte, except for files', () => {
     ['/responses', { input: [{ content: [{ type: 'input_image', image_url: url }] }] }],
     ['/messages', message({ source: { type: 'base64', media_type: 'image/png', data } })],
     ['/models/m:generateContent', { contents: [{ parts: [{ inlineData: { data } }] }] }],
-    ['/api/chat', { messages: [{ images: [data, data] }] }],
+    ['/api/chat', { format: 'json', messages: [{ images: [data, data] }] }],
+    ['/chat/completions', message({ video_url: { url } })],
+    ['/chat/completions', message({ audio_url: { url } })],
+    ['/chat/completions', message({ file: { filename: 'notes.txt.pdf', file_data: data } })],
+    ['/chat/completions', { messages: [{ images: [{ image_url: { url } }] }] }],
+    ['/responses', { input: [{ content: [{ type: 'input_audio', audio_url: url }] }] }],
+    ['/responses', { input: [{ output: [{ frames: [{ image_url: url }] }] }] }],
+    ['/responses', { prompt: { variables: { photo: { image_url: url } } } }],
+    ['/responses', { tools: [{ input_image_mask: { image_url: url } }] }],
+    ['/v1/decisions', { questions: [{ instructions: [{ image_url: url }] }] }],
+    ['/messages', message({ content: { content: { source: { data } } } })],
+    ['/interactions', { input: { type: 'video', data } }],
+    ['/interactions', { input: [{ content: [{ mime_type: 'application/pdf', data }] }] }],
+    ['/interactions', { input: [{ result: [{ type: 'image', data }] }] }],
+    ['/models/m:generateContent', { system_instruction: { parts: [{ inline_data: { data } }] } }],
+    [
+      '/models/m:generateContent',
+      { contents: [{ parts: [{ functionResponse: { parts: [{ inlineData: { data } }] } }] }] },
+    ],
+    ['/models/m:embedContent', { content: { parts: [{ inlineData: { data } }] } }],
+    ['/v1beta/cachedContents', { contents: [{ parts: [{ inlineData: { data } }] }] }],
+    ['/models/m:predict', { instances: [{ image: { bytesBase64Encoded: data } }] }],
+    ['/model/m/converse', message({ document: { format: 'pdf', source: { bytes: data } } })],
+    [
+      '/model/m/converse',
+      message({ toolResult: { content: [{ video: { source: { bytes: data } } }] } }),
+    ],
   ];
   for (const [path, body] of files) assert(callOf(path, JSON.stringify(body)).input < 5_000, path);
 
@@ -183,10 +286,54 @@ test('the input has at most one token for each byte, except for files', () => {
     ['/messages', message({ source: { data, type: 'text' } })],
     ['/messages', message({ type: 'tool_use', input: { source: { data } } })],
     ['/embeddings', { input: url }],
+    [
+      '/chat/completions',
+      message({ file: { file_data: data, filename: `${'a'.repeat(200)}.CSV` } }),
+    ],
+    [
+      '/chat/completions',
+      message({ file: { file_data: `data:application/x-yaml;base64,${data}` } }),
+    ],
+    ['/model/m/converse', message({ document: { source: { bytes: data }, format: 'txt' } })],
+    ['/interactions', { input: data }],
+    ['/interactions', { input: [{ type: 'document', mime_type: 'text/csv', data }] }],
+    ['/interactions', { input: [{ result: data }] }],
+    ['/interactions', { input: [{ result: { type: 'image', data } }] }],
+    ['/responses', { prompt: { variables: { image_url: url } } }],
+    [
+      '/models/m:generateContent',
+      { contents: [{ parts: [{ functionResponse: { response: { inlineData: { data } } } }] }] },
+    ],
   ];
   for (const [path, body] of texts) {
     const json = JSON.stringify(body);
     assert.equal(callOf(path, json).input, json.length, json.slice(0, 100));
+  }
+
+  const escaped = `{"input":[{"mime_\\u0074ype":"text/plain","data":"${data}"}]}`;
+  assert.equal(callOf('/interactions', escaped).input, escaped.length);
+});
+
+test('documents, stored input and tools of the provider have costs that the body hides', () => {
+  const hidesCosts = (fields: object): boolean => chat(JSON.stringify(fields)).hasUnseenCosts;
+  const data = 'A'.repeat(1_000_000);
+  for (const fields of [
+    { previous_response_id: 'resp_1' },
+    { cachedContent: 'cachedContents/a' },
+    { input: [{ content: [{ type: 'input_file', file_id: 'file-1' }] }] },
+    { messages: [{ content: [{ type: 'document', source: { data } }] }] },
+    { contents: [{ parts: [{ inlineData: { data, mimeType: 'video/mp4' } }] }] },
+    { tools: [{ type: 'advisor_20260301' }] },
+  ]) {
+    assert(hidesCosts(fields), JSON.stringify(fields).slice(0, 100));
+  }
+  for (const fields of [
+    { previous_response_id: null },
+    { messages: [{ content: 'Explain {"type":"document"}.' }] },
+    { contents: [{ parts: [{ inlineData: { data, mimeType: 'image/png' } }] }] },
+    { tools: [{ type: 'function', parameters: { properties: { file_url: { type: 'string' } } } }] },
+  ]) {
+    assert(!hidesCosts(fields), JSON.stringify(fields).slice(0, 100));
   }
 });
 
