@@ -36,6 +36,7 @@ export function leastOutputOf(call: LlmRequest, maxOutput: number): number {
 
 /**
  * Returns the units that a call reserves in a long window, for its input and its longest output.
+ * A long answer also stands in for costs that the body does not show, such as those of a document.
  *
  * @param maxOutput stands in for a missing maximum of the call, if the limit sets it
  * @param unitsWith returns what the call costs with this many output tokens
@@ -46,9 +47,10 @@ export function longestCallUnits(
   capacity: number,
   unitsWith: (outputTokens: number) => number,
 ): number {
-  if (call.output !== undefined) return unitsWith(call.output);
-  if (maxOutput !== undefined) return unitsWith(call.answers * maxOutput);
+  const output = call.output ?? (maxOutput === undefined ? undefined : call.answers * maxOutput);
+  if (output !== undefined && !call.hasUnseenCosts) return unitsWith(output);
 
   const withinQuota = unitsWith(0) + call.answers * (capacity / PARALLEL_LONG_ANSWERS);
-  return Math.min(unitsWith(call.answers * LONG_ANSWER_TOKENS), withinQuota);
+  const longAnswer = Math.min(unitsWith(call.answers * LONG_ANSWER_TOKENS), withinQuota);
+  return Math.max(longAnswer, unitsWith(output ?? 0));
 }

@@ -154,6 +154,12 @@ describe('parallel calls', () => {
     assert.equal(calls.length, 30_000 / 1_200);
   });
 
+  it('are bounded if they ask for short answers about long documents', () => {
+    const about = (part: object): object => ({ max_tokens: 100, messages: [{ content: [part] }] });
+    assert.equal(new Fleet().burst(60, about({ type: 'file', file: { file_id: 'a' } })).length, 4);
+    assert.equal(new Fleet().burst(60, about({ type: 'text', text: 'file' })).length, 60);
+  });
+
   it('never exceed the budget with reserve: max', () => {
     assert.equal(new Fleet({ reserve: 'max' }).burst(60, LONG).length, 4);
   });

@@ -107,6 +107,7 @@ export class LlmRequest {
   /** The body with the first additions, once it has been asked for. */
   #extended: Buffer | undefined = undefined;
   #filter: UsageEventFilter | undefined = undefined;
+  #hasUnseenCosts: boolean | undefined = undefined;
 
   /**
    * Reads the bounds of a request, and prepares the fields to add to it.
@@ -167,7 +168,8 @@ export class LlmRequest {
    */
   get hasUnseenCosts(): boolean {
     const { body } = this.#request;
-    return body?.json !== undefined && hasUnseenCosts(body.content);
+    this.#hasUnseenCosts ??= body?.json !== undefined && hasUnseenCosts(body.content);
+    return this.#hasUnseenCosts;
   }
 
   /** Whether the call only starts work that the provider does and bills later, such as a batch. */
