@@ -31,7 +31,7 @@ export interface Endpoint {
   readonly isFree?: true;
   /** The fields with which a request to a free endpoint uses tokens after all. */
   readonly costsWith?: readonly string[];
-  /** Whether other APIs have such paths too, so that the path is no sign of an LLM client. */
+  /** Whether other APIs have such paths too, so that it does not identify an LLM client. */
   readonly hasCommonPath?: true;
   /** Why the response will not report the tokens that a request uses. */
   readonly unmetered?: Unmetered;
