@@ -78,6 +78,10 @@ true
 {{- $server := $config.server | default dict -}}
 {{- if not (hasKey $server "maxConnectionAge") -}}{{- $_ := set $config "server" (set $server "maxConnectionAge" "30s") -}}{{- end -}}
 
+{{- if not (hasKey $config "shutdownTimeout") -}}
+{{- with include "sluice.llmShutdownTimeout" . -}}{{- $_ := set $config "shutdownTimeout" . -}}{{- end -}}
+{{- end -}}
+
 {{- include "sluice.addTls" (dict "root" . "config" $config) -}}
 {{- include "sluice.addRedis" (dict "root" . "config" $config "credentials" $credentials) -}}
 {{- if and $config.etcd (not $config.etcd.keyPrefix) -}}
@@ -220,6 +224,15 @@ true
 {{- $_ := set .config "peers" $peers -}}
 {{- end }}
 
+{{/*
+The default of shutdownTimeout if a limit or a route has the cost llm-tokens or llm-price. Otherwise, it is empty.
+A provider also bills the answers that a rollout aborts, and its SDK waits ten minutes for an answer.
+*/}}
+{{- define "sluice.llmShutdownTimeout" -}}
+{{- $json := pick .Values.config "limits" "routes" | toJson -}}
+{{- if or (contains `"cost":"llm-` $json) (contains `"cost":{"llm-` $json) -}}10m{{- end -}}
+{{- end }}
+
 {{/* The duration of a key in config, in whole seconds, rounded up. */}}
 {{- define "sluice.configSeconds" -}}
 {{- $root := .root -}}
@@ -241,7 +254,7 @@ and counters, as in the systemd unit. A pod that finishes earlier does not wait.
 */}}
 {{- define "sluice.graceSeconds" -}}
 {{- $delay := include "sluice.configSeconds" (dict "root" . "key" "shutdownDelay" "default" "0") | int64 -}}
-{{- $timeout := include "sluice.configSeconds" (dict "root" . "key" "shutdownTimeout" "default" "25s") | int64 -}}
+{{- $timeout := include "sluice.configSeconds" (dict "root" . "key" "shutdownTimeout" "default" (include "sluice.llmShutdownTimeout" . | default "25s")) | int64 -}}
 {{- add .Values.preStopSeconds $delay $timeout 30 -}}
 {{- end }}
 
