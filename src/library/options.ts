@@ -18,7 +18,7 @@ import { validateConfig } from '../config/load-config.ts';
 import type { Env } from '../config/reading/env-references.ts';
 import { EnvMask } from '../config/reading/env-references.ts';
 import { offsetOf } from '../config/reading/settings-source.ts';
-import { DEFAULT_ABANDON_TIMEOUT } from '../config/schema/upstreams.ts';
+import { DEFAULT_ABANDON_TIMEOUT_MS } from '../config/schema/upstreams.ts';
 import { checkedAbandonTimeout } from './call-options.ts';
 import { accessOfClient, withClient } from './redis-client.ts';
 import type { LimiterOptions, LimitOptions } from './types/index.d.ts';
@@ -255,7 +255,7 @@ function describeError(error: ConfigError, hasSingleLimit: boolean): string {
 function complete(
   config: Config,
   logger: Logger,
-  abandonTimeout: string | number = DEFAULT_ABANDON_TIMEOUT,
+  abandonTimeout: string | number = DEFAULT_ABANDON_TIMEOUT_MS,
 ): LibraryConfig {
   const abandonTimeoutMs = checkedAbandonTimeout(abandonTimeout);
   const { redis, peers, etcd, limits } = config;

@@ -5,21 +5,41 @@ import zlib from 'node:zlib';
 import type { ErrorLog } from '../../base/logger.ts';
 import { fieldValue } from '../../base/network/flat-fields.ts';
 
-const DECODERS = new Map<string, (() => Transform) | undefined>([
-  ['gzip', zlib.createGunzip],
-  ['deflate', zlib.createInflate],
-  ['br', zlib.createBrotliDecompress],
+/** Creates a decoder for the body that begins with this byte. */
+type CreateDecoder = (firstByte: number) => Transform;
+
+const DECODERS = new Map<string, CreateDecoder | undefined>([
+  ['gzip', () => zlib.createGunzip()],
+  ['deflate', createInflate],
+  ['br', () => zlib.createBrotliDecompress()],
   // Missing in Node.js before 22.15.
-  ['zstd', zlib.createZstdDecompress],
+  ['zstd', zlib.createZstdDecompress && (() => zlib.createZstdDecompress())],
 ]);
+/** The header of zlib begins with the number of its method, in the lower four bits (RFC 1950). */
+const ZLIB_METHOD = 8;
+const ZLIB_METHOD_MASK = 0x0f;
 /** Most compressed bytes that wait. Upstreams are rarely faster than decompression. */
 const MAX_WAITING = 8_388_608;
+
+/** Returns whether Sluice can read a body with this content coding, which is in lower case. */
+export function isReadableCoding(coding: string): boolean {
+  return coding === 'identity' || DECODERS.get(coding) !== undefined;
+}
+
+/** Some servers send `deflate` without the header of zlib (RFC 9110, 8.4.1.2). */
+function createInflate(firstByte: number): Transform {
+  const hasHeader = (firstByte & ZLIB_METHOD_MASK) === ZLIB_METHOD;
+  return hasHeader ? zlib.createInflate() : zlib.createInflateRaw();
+}
 
 /** Passes the plain bytes of a body to a reader. What cannot be decompressed is not passed. */
 export class Decompressor {
   readonly #read: (chunk: Buffer) => void;
   readonly #errors: ErrorLog;
-  readonly #stream: Transform | undefined;
+  /** It is undefined if the body is not compressed. */
+  readonly #createDecoder: CreateDecoder | undefined;
+  /** The decoder, from the first byte of a compressed body on. */
+  #stream: Transform | undefined = undefined;
 
   /**
    * Chooses the decoder by the `header` of the response, which has alternating names and values.
@@ -28,10 +48,14 @@ export class Decompressor {
     const coding = fieldValue(header, 'content-encoding')?.toLowerCase() ?? '';
     this.#read = read;
     this.#errors = errors;
-    this.#stream = DECODERS.get(coding)?.();
-    this.#stream?.on('data', (chunk: Buffer) => this.#runCallback(() => read(chunk)));
+    this.#createDecoder = DECODERS.get(coding);
+  }
+
+  #startDecoder(stream: Transform): Transform {
+    stream.on('data', (plain: Buffer) => this.#runCallback(() => this.#read(plain)));
     // `end` reports an error.
-    this.#stream?.on('error', () => {});
+    stream.on('error', () => {});
+    return stream;
   }
 
   /**
@@ -49,6 +73,9 @@ export class Decompressor {
 
   /** Takes the next part of the body, which is only used during the call. */
   write(chunk: Buffer): void {
+    if (this.#createDecoder !== undefined && chunk.length > 0)
+      this.#stream ??= this.#startDecoder(this.#createDecoder(chunk.readUInt8(0)));
+
     const stream = this.#stream;
     if (stream === undefined) this.#read(chunk);
     else if (stream.writableLength > MAX_WAITING) stream.destroy();

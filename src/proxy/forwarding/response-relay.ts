@@ -61,9 +61,11 @@ export class ResponseRelay {
   readonly #meter: Meter | undefined;
   /**
    * Whether the body of the response is dropped. Preflights pass bans, and an application that
-   * ignores the method would answer them with the page.
+   * ignores the method would answer them with the page. See also {@link answerHead}.
    */
-  readonly #withholdsBody: boolean;
+  #withholdsBody: boolean;
+  /** Whether the header is held back until the response is complete. */
+  #holdsHeader = false;
   /** It is only set while the body of a 429 passes, under a limit with `follow`. */
   #throttledBody: ThrottledBody | undefined = undefined;
   /** Whether the response has a Content-Length. It is only set under a limit with `fair`. */
@@ -96,6 +98,16 @@ export class ResponseRelay {
     return this.#download?.isWaiting === true;
   }
 
+  /**
+   * Makes the response to a GET answer the client's HEAD, so that only the meter sees the body.
+   * Call it before `begin`. The header waits for the end of the body, because a client that has the
+   * header may disconnect. The header of a stream does not wait, because a stream may never end.
+   */
+  answerHead(isStream: boolean): void {
+    this.#withholdsBody = true;
+    this.#holdsHeader = !isStream;
+  }
+
   /** Begins the response. Its header is held back until the body is sent. */
   begin(status: number, fields: readonly string[], isFromHttp2: boolean): void {
     this.#hasKnownLength =
@@ -123,7 +135,9 @@ export class ResponseRelay {
       origin === undefined
         ? received
         : withRelativeLocation(received, origin, this.#downstream.request.authority);
-    if (this.#withholdsBody) return without(fields, ABOUT_WITHHELD_BODY);
+    // The response to HEAD describes the body that it lacks.
+    if (this.#withholdsBody && this.#downstream.request.method !== 'HEAD')
+      return without(fields, ABOUT_WITHHELD_BODY);
     return this.#meter?.body === undefined ? fields : without(fields, ABOUT_BODY);
   }
 
@@ -133,9 +147,9 @@ export class ResponseRelay {
     if (this.#withholdsBody || this.bytesOut + chunk.length > SMALL_BODY_BYTES)
       this.#countDownload(chunk.length);
     this.#throttledBody?.write(chunk);
+    const bytes = this.#meter === undefined ? chunk : this.#meter.data(chunk);
     if (this.#withholdsBody) return;
 
-    const bytes = this.#meter === undefined ? chunk : this.#meter.data(chunk);
     this.bytesOut += bytes.length;
     if (bytes.length > 0 && !this.#response.data(bytes)) this.#awaitClient();
   }
@@ -148,7 +162,7 @@ export class ResponseRelay {
 
   /** Sends what has been written so far, and pauses the server while the client is slow. */
   flush(): void {
-    if (!this.#response.flush()) this.#awaitClient();
+    if (!this.#holdsHeader && !this.#response.flush()) this.#awaitClient();
   }
 
   /** Pauses the server until the client has read what was written. */

@@ -228,13 +228,15 @@ describe("the team's total", () => {
   });
 
   it('includes the reported cost of a call whose client has left', async () => {
-    const file = readFinalFile(GUIDE);
+    const file = readFinalFile(GUIDE).replace(/abandonTimeout: .*/, '');
     await using team = await startTeam(file);
-    await using withDefault = await startTeam(file.replace(/abandonTimeout: .*/, ''));
+    await using impatient = await startTeam(
+      file.replace('preserveHost: false', '$&\n    abandonTimeout: 2s'),
+    );
 
     const stream = await abandonStream(team);
-    // The answer takes longer than Sluice waits by default.
-    await once(await abandonStream(withDefault), 'close');
+    // The answer takes longer than Sluice waits under a limit that does not count money.
+    await once(await abandonStream(impatient), 'close');
     stream.end(LLM_FORMATS.chat.stream?.finish(TOKENS));
 
     await team.untilTeamHas(470);

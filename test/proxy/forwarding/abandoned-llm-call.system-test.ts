@@ -11,7 +11,7 @@ import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import { createGzip, gzipSync, constants as zlib } from 'node:zlib';
 import OpenAI, { APIUserAbortError } from 'openai';
-import type { Clock } from '../../../src/base/clock.ts';
+import type { Clock, Timer } from '../../../src/base/clock.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { HTTP_ERRORS } from '../../../src/http/problems/http-errors.ts';
 import type { Meter } from '../../../src/limiter/deciding/request-decision.ts';
@@ -23,11 +23,13 @@ import { RawClient } from '../../support/clients/raw-http.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
 import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startRedis } from '../../support/servers/redis.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
+import { PATIENCE } from '../../support/time/patience.ts';
 import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
 const PATH = '/v1/chat/completions';
@@ -156,11 +158,11 @@ async function leaveStream(setup: Setup, isCompressed = false) {
 }
 
 /** Starts a gateway whose upstream never answers, so that each client that leaves begins a wait. */
-async function startWaiting(t: TestContext, options: ProxyOptions) {
+async function startWaiting(t: TestContext, options: ProxyOptions, awaitsMoney = false) {
   const meter: Meter = {
     body: undefined,
     awaitsUsage: true,
-    awaitsMoney: false,
+    awaitsMoney,
     isLlmCall: true,
     rejected: () => false,
     begin: () => {},
@@ -168,7 +170,7 @@ async function startWaiting(t: TestContext, options: ProxyOptions) {
     end: () => undefined,
   };
   let received = 0;
-  const upstream = await startUpstream(() => received++);
+  const upstream = await startUpstream((message) => message.resume().on('end', () => received++));
   t.after(() => upstream.close());
   const running = await startProxyOnly(t, {
     servers: [upstream.url],
@@ -423,7 +425,7 @@ describe('the call is canceled', () => {
   const cases: Record<string, Options> = {
     'with abandonTimeout: 0': { upstream: { abandonTimeout: 0 } },
     'for a shadow limit': { tokens: { mode: 'shadow' } },
-    'for other costs': { tokens: { cost: { response: 'body:credits' } } },
+    'for a cost in the header': { tokens: { cost: { response: 'header:x-credits' } } },
     'without costs': { tokens: { cost: 1 } },
   };
   for (const [name, options] of Object.entries(cases)) {
@@ -447,6 +449,177 @@ describe('the call is canceled', () => {
     // No client loses a response.
     assert.equal(await gateway.drain(0), true);
     assert.equal(events.length, received());
+  });
+});
+
+/** Returns the real clock, whose timeouts a test can let expire early. */
+function clockWithEarlyTimeouts() {
+  const pending = new Map<() => void, number>();
+  const after = (ms: number, fn: () => void): Timer => {
+    const fire = (): void => {
+      if (pending.delete(fire)) fn();
+    };
+    const timer = systemClock.after(ms, fire);
+    pending.set(fire, ms);
+    return {
+      cancel() {
+        pending.delete(fire);
+        timer.cancel();
+      },
+    };
+  };
+  /** Runs the pending timeouts that are at most `limitMs` long. */
+  const expire = (limitMs: number): void => {
+    for (const [fire, ms] of [...pending]) if (ms <= limitMs) fire();
+  };
+  return { clock: systemClockWith({ after }), expire };
+}
+
+describe('without abandonTimeout', () => {
+  /** Each token costs one unit, as in the limit on tokens. */
+  const BUDGET = {
+    rate: '$1/1mo',
+    cost: { 'llm-price': { defaultPrice: { input: 1, output: 1 } } },
+  };
+  const TWO_SECONDS = 2_000;
+  const NINE_MINUTES = 540_000;
+
+  async function startWithDefault(t: TestContext, options: Options = {}) {
+    const { clock, expire } = clockWithEarlyTimeouts();
+    const upstream = { abandonTimeout: undefined, ...options.upstream };
+    return { ...(await start(t, { tokens: BUDGET, ...options, upstream, clock })), expire };
+  }
+
+  for (const http2 of [false, true]) {
+    const version = `HTTP/${http2 ? 2 : 1.1}`;
+
+    it(`a budget is charged for a long stream that is stopped, in ${version}`, async (t) => {
+      const setup = await startWithDefault(t, { upstream: { http2 } });
+      const { body } = await leaveStream(setup);
+      setup.expire(NINE_MINUTES);
+      body.end(ENDING);
+      await assertChargedExactly(setup);
+    });
+
+    it(`a budget is charged for a call whose client times out, in ${version}`, async (t) => {
+      const setup = await startWithDefault(t, { upstream: { http2 } });
+      const abort = new AbortController();
+      const answer = setup.openai.chat.completions.create(CALL, { signal: abort.signal });
+      const { response } = await setup.nextCall();
+      abort.abort();
+      await assert.rejects(answer, APIUserAbortError);
+      await setup.noticed();
+
+      setup.expire(NINE_MINUTES);
+      response.writeHead(200, JSON_TYPE);
+      response.end(JSON.stringify({ choices: [], usage: USAGE }));
+      await assertChargedExactly(setup);
+    });
+  }
+
+  it('a budget is charged for the whole answer of a client that is blocked', async (t) => {
+    const setup = await startWithDefault(t);
+    const client = await RawClient.open(t, setup.app.port);
+    client.send(String(formatRequest(setup.post)));
+    const body = (await setup.nextCall()).stream();
+    await client.until((text) => text.includes('word'));
+    await block(setup);
+    await client.closed();
+
+    setup.expire(NINE_MINUTES);
+    body.end(ENDING);
+    await assertChargedExactly(setup, HTTP_ERRORS.blocked.code);
+  });
+
+  it('the WebSocket of a client that is blocked ends immediately', async (t) => {
+    const setup = await startWithDefault(t, {
+      tokens: { ...BUDGET, allowUnmetered: ['websockets'] },
+    });
+    const client = await RawClient.open(t, setup.app.port);
+    const headers = { Connection: 'Upgrade', Upgrade: 'websocket' };
+    client.send(String(formatRequest({ port: setup.app.port, path: '/v1/realtime', headers })));
+    (await setup.nextCall()).response.writeHead(101, headers);
+    setup.calls[0]?.response.end();
+    await client.until((text) => text.includes(' 101 '));
+    await block(setup);
+    await setup.logged(HTTP_ERRORS.blocked.code);
+  });
+
+  const cases: Record<string, readonly [Options, expiresAfterMs: number]> = {
+    'timeout under a budget': [{ upstream: { timeout: '1m' } }, 60_000],
+    '2 seconds under a limit on tokens': [{ tokens: {} }, TWO_SECONDS],
+    '2 seconds if the budget is in shadow mode': [
+      { tokens: {}, limits: { budget: { key: 'global', ...BUDGET, mode: 'shadow' } } },
+      TWO_SECONDS,
+    ],
+    'a time that is set, even if it is 2 seconds': [
+      { upstream: { abandonTimeout: '2s' } },
+      TWO_SECONDS,
+    ],
+  };
+  for (const [name, [options, ms]] of Object.entries(cases)) {
+    it(`an endless stream is canceled after ${name}`, async (t) => {
+      const setup = await startWithDefault(t, options);
+      const { call } = await leaveStream(setup);
+      setup.expire(ms);
+      await eventually('the call is canceled', () => call.isClosed);
+      assert.ok(estimatedUnitsIn(await setup.logged()) > 0);
+    });
+  }
+
+  it('Redis gets an estimate for a call that outlasts shutdownTimeout', async (t) => {
+    await using server = await startRedis();
+    const config = { redis: { url: server.url, timeout: PATIENCE }, shutdownTimeout: '100ms' };
+    const stopping = await startWithDefault(t, { config });
+    const other = await startWithDefault(t, { config });
+    await leaveStream(stopping, true);
+    await stopping.app.stop();
+    const estimate = estimatedUnitsIn(await stopping.logged());
+    assert.ok(estimate > 0);
+
+    const reply = await other.admin('/v1/limits/tokens/keys/global');
+    const { counters } = reply.json() as { counters: { remaining: number }[] };
+    assert.equal(counters[0]?.remaining, QUOTA - estimate);
+    await other.app.stop();
+  });
+
+  async function block({ app }: Setup): Promise<void> {
+    const path = '/v1/blocked/127.0.0.1';
+    const put = { port: app.adminPort, method: 'PUT', path, headers: JSON_TYPE, body: '{}' };
+    assert.equal((await request(put)).status, 200);
+  }
+});
+
+describe('if memory is short, a paid call', () => {
+  const options = { connectionBytes: 1_000_000, upstream: { requestBufferBytes: 1_000_000 } };
+  const body = 'x'.repeat(600_000);
+  const LARGE_CALL =
+    'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n' +
+    `${body.length.toString(16)}\r\n${body}\r\n0\r\n\r\n`;
+
+  it('goes on without its request body after its client has left', async (t) => {
+    const { port, gateway, events, received } = await startWaiting(t, options, true);
+    for (let sent = 1; sent <= 3; sent++) {
+      const client = await RawClient.open(t, port);
+      client.send(LARGE_CALL);
+      await eventually('the request', () => received() === sent || events.length > 0);
+      client.socket.destroy();
+      await eventually('the disconnect', () => gateway.connections === 0);
+    }
+    assert.equal(events.length, 0);
+    assert.equal(gateway.inFlight, 3);
+  });
+
+  it('goes on after its client has been evicted', async (t) => {
+    const { port, events, received } = await startWaiting(t, options, true);
+    const first = await RawClient.open(t, port);
+    first.send(LARGE_CALL);
+    await eventually('the request', () => received() === 1);
+
+    const second = await RawClient.open(t, port);
+    second.send(LARGE_CALL.slice(0, -20_000));
+    await first.until((text) => text.includes(HTTP_ERRORS.memory.code));
+    assert.equal(events.length, 0);
   });
 });
 
