@@ -197,8 +197,10 @@ export class Metering implements Meter, Charges {
   }
 
   get awaitsUsage(): boolean {
-    const isOpen = [...this.#open].some(({ limit }) => countsLlmCalls(limit) && !limit.shadow);
-    return isOpen && this.#response?.llm?.report?.isFinal !== true;
+    const hasFinalTokens = this.#response?.llm?.report?.isFinal === true;
+    const lacksUsage = (limit: Limit): boolean =>
+      countsLlmCalls(limit) ? !hasFinalTokens : responseFieldOf(limit.cost) !== undefined;
+    return [...this.#open].some(({ limit }) => !limit.shadow && lacksUsage(limit));
   }
 
   get awaitsMoney(): boolean {

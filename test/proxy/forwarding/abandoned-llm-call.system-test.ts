@@ -157,6 +157,12 @@ async function leaveStream(setup: Setup, isCompressed = false) {
   return { call, body };
 }
 
+async function block({ app }: Setup): Promise<void> {
+  const path = '/v1/blocked/127.0.0.1';
+  const put = { port: app.adminPort, method: 'PUT', path, headers: JSON_TYPE, body: '{}' };
+  assert.equal((await request(put)).status, 200);
+}
+
 /** Starts a gateway whose upstream never answers, so that each client that leaves begins a wait. */
 async function startWaiting(t: TestContext, options: ProxyOptions, awaitsMoney = false) {
   const meter: Meter = {
@@ -531,20 +537,6 @@ describe('without abandonTimeout', () => {
     await assertChargedExactly(setup, HTTP_ERRORS.blocked.code);
   });
 
-  it('the WebSocket of a client that is blocked ends immediately', async (t) => {
-    const setup = await startWithDefault(t, {
-      tokens: { ...BUDGET, allowUnmetered: ['websockets'] },
-    });
-    const client = await RawClient.open(t, setup.app.port);
-    const headers = { Connection: 'Upgrade', Upgrade: 'websocket' };
-    client.send(String(formatRequest({ port: setup.app.port, path: '/v1/realtime', headers })));
-    (await setup.nextCall()).response.writeHead(101, headers);
-    setup.calls[0]?.response.end();
-    await client.until((text) => text.includes(' 101 '));
-    await block(setup);
-    await setup.logged(HTTP_ERRORS.blocked.code);
-  });
-
   const cases: Record<string, readonly [Options, expiresAfterMs: number]> = {
     'timeout under a budget': [{ upstream: { timeout: '1m' } }, 60_000],
     '2 seconds under a limit on tokens': [{ tokens: {} }, TWO_SECONDS],
@@ -582,12 +574,6 @@ describe('without abandonTimeout', () => {
     assert.equal(counters[0]?.remaining, QUOTA - estimate);
     await other.app.stop();
   });
-
-  async function block({ app }: Setup): Promise<void> {
-    const path = '/v1/blocked/127.0.0.1';
-    const put = { port: app.adminPort, method: 'PUT', path, headers: JSON_TYPE, body: '{}' };
-    assert.equal((await request(put)).status, 200);
-  }
 });
 
 describe('if memory is short, a paid call', () => {
@@ -621,6 +607,28 @@ describe('if memory is short, a paid call', () => {
     await first.until((text) => text.includes(HTTP_ERRORS.memory.code));
     assert.equal(events.length, 0);
   });
+});
+
+it('a cost in the body is charged if the client leaves after the header', async (t) => {
+  const setup = await start(t, { tokens: { cost: { response: 'body:usage.total_tokens' } } });
+  const { body } = await leaveStream(setup);
+  body.end(ENDING);
+  await assertChargedExactly(setup);
+});
+
+it('a WebSocket has no body with a cost, so it ends immediately if it is blocked', async (t) => {
+  const setup = await start(t, {
+    tokens: { cost: { response: 'body:credits' } },
+  });
+  const client = await RawClient.open(t, setup.app.port);
+  const headers = { Connection: 'Upgrade', Upgrade: 'websocket' };
+  client.send(String(formatRequest({ port: setup.app.port, path: '/v1/realtime', headers })));
+  const { response } = await setup.nextCall();
+  response.writeHead(101, headers);
+  response.end();
+  await client.until((text) => text.includes(' 101 '));
+  await block(setup);
+  await setup.logged(HTTP_ERRORS.blocked.code);
 });
 
 describe('the usage is not lost', () => {
