@@ -1,5 +1,6 @@
 /** The buffer that sockets are read into, and functions that copy and free received bytes. */
 import { Buffer } from 'node:buffer';
+import type { Steps } from '../base/steps.ts';
 
 /** Size of the buffers for reading from upstreams: a response of 64 KiB fits with its header. */
 export const READ_BYTES = 73_728;
@@ -28,6 +29,22 @@ export function ownConcat(chunks: readonly Buffer[]): Buffer {
   for (const chunk of chunks) {
     joined.set(chunk, at);
     at += chunk.length;
+  }
+  return joined;
+}
+
+/** Copying this much into new memory takes less than a millisecond, and 32 MiB take 20 ms. */
+export const COPY_STEP_BYTES = 1_048_576;
+
+/** Like {@link ownConcat}, but in steps. The chunks must not change meanwhile. */
+export function* concatInSteps(chunks: readonly Buffer[]): Steps<Buffer> {
+  const joined = Buffer.allocUnsafeSlow(chunks.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const chunk of chunks) {
+    for (let start = 0; start < chunk.length; start += COPY_STEP_BYTES) {
+      at += chunk.copy(joined, at, start, start + COPY_STEP_BYTES);
+      yield;
+    }
   }
   return joined;
 }

@@ -11,6 +11,13 @@ import { RoundRobin } from './round-robin.ts';
 const BUDGET_MS = 4;
 
 /**
+ * What a computation may return. It is `heavy` if its result causes long work soon, outside of the
+ * queue. Computations of the same size end together, so the queue lets only one of these end in an
+ * iteration of the event loop.
+ */
+export type Ending = 'light' | 'heavy';
+
+/**
  * Runs long computations, such as reading large request bodies, between the iterations of the event
  * loop. All computations share one budget of time, so neither their size nor their number delays
  * other requests. Client addresses are served in round-robin order, and so are the computations of
@@ -31,7 +38,7 @@ export class StepQueue {
    * Runs a computation to its end, beginning after this iteration.
    *
    * @param address the client address, as `countedAddress` returns it
-   * @param steps yields after a few milliseconds at most, and never throws
+   * @param steps yields after a few milliseconds at most, never throws, and may return an `Ending`
    */
   add(address: string, steps: Iterator<void>): void {
     this.#waiting.add(address, steps);
@@ -54,8 +61,9 @@ export class StepQueue {
     const deadline = this.#clock.monotonic() + BUDGET_MS;
     while (this.#waiting.size > 0) {
       const { address, item: steps } = this.#waiting.rotate();
-      if (steps.next().done) this.#waiting.delete(address, steps);
-      if (this.#clock.monotonic() >= deadline) break;
+      const { done, value } = steps.next();
+      if (done) this.#waiting.delete(address, steps);
+      if (value === 'heavy' || this.#clock.monotonic() >= deadline) break;
     }
     this.#schedule();
   }

@@ -40,9 +40,14 @@ import { UNLIMITED } from '../limiter/deciding/request-decision.ts';
 import type { Outcome } from '../limiter/limit-set.ts';
 import type { ReadScheduler } from '../overload/read-scheduler.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
-import { formatOf } from '../request/body/request-fields.ts';
-import type { AwaitedBodyContext, AwaitedBodyHandler, BodyParsing } from './awaited-body.ts';
-import { AwaitedBody, MAX_READ_BYTES } from './awaited-body.ts';
+import { formatOf, MAX_LLM_BODY_BYTES, MAX_READ_BYTES } from '../request/body/request-fields.ts';
+import type {
+  AwaitedBodyContext,
+  AwaitedBodyHandler,
+  BodyBuffering,
+  BodyParsing,
+} from './awaited-body.ts';
+import { AwaitedBody } from './awaited-body.ts';
 import type { Downstream } from './downstream.ts';
 import { settleUnwanted } from './limiter-wait.ts';
 import type { QueueWaitContext, QueueWaitHandler } from './queue-wait.ts';
@@ -147,9 +152,10 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
   /** Fails a request whose body has stalled. `now` is in monotonic milliseconds. */
   tick(now: number): void {
     const idleMs = this.#context.server.streamIdleTimeoutMs;
-    if (idleMs > 0 && this.#wait instanceof AwaitedBody && this.#wait.hasStalled(now, idleMs)) {
-      this.#handler.respondWithError(HTTP_ERRORS.streamIdle);
-    }
+    if (idleMs <= 0 || !(this.#wait instanceof AwaitedBody)) return;
+
+    const error = this.#wait.timeoutError(now, idleMs);
+    if (error !== undefined) this.#handler.respondWithError(error);
   }
 
   /**
@@ -240,7 +246,7 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
 
     // Blocked clients and invalid tokens are denied before their body is read.
     if (!awaitsBody || caller.refusal !== undefined) this.#decide();
-    else if (needed === undefined) this.#awaitBody(undefined);
+    else if (needed === undefined) this.#awaitBody({ error: undefined });
     else this.#receiveBody(needed);
   }
 
@@ -296,19 +302,24 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
     const { received, request, bodyReading: last } = this.#downstream;
     const hasSamePath = last !== undefined && last.upstreamPath === request.upstreamPath;
     if (hasSamePath && isDeepStrictEqual(last.needed, needed)) {
-      this.bodyRead(last.error);
+      this.bodyRead(request.bodyError);
       return;
     }
 
     request.setBody(undefined);
-    const format = formatOf(received.head.raw, needed.isAlwaysJson?.(request));
-    if (format !== undefined && !this.#downstream.announcesMoreThan(MAX_READ_BYTES)) {
-      this.#awaitBody({ needed, format });
-    } else if (!needed.isRequired && this.#route.limits.hasFair && this.#canBufferBody()) {
-      this.#awaitBody(undefined);
-    } else {
-      this.bodyRead(format === undefined ? HTTP_ERRORS.mediaType : HTTP_ERRORS.bodyTooLarge);
+    const isLlmCall = needed.isLlmCall?.(request) === true;
+    const maxBytes = isLlmCall ? MAX_LLM_BODY_BYTES : MAX_READ_BYTES;
+    const mayBeCompressed = isLlmCall && !needed.isRequired;
+    const format = formatOf(received.head.raw, needed.isAlwaysJson?.(request), mayBeCompressed);
+    if (format !== undefined && !this.#downstream.announcesMoreThan(maxBytes)) {
+      this.#awaitBody({ needed, format, maxBytes, waitsForMemory: isLlmCall });
+      return;
     }
+
+    const error = format === undefined ? HTTP_ERRORS.mediaType : HTTP_ERRORS.bodyTooLarge;
+    if (!needed.isRequired && this.#route.limits.hasFair && this.#canBufferBody()) {
+      this.#awaitBody({ error });
+    } else this.bodyRead(error);
   }
 
   /** Whether more of the body is to come, and the client will send it without a response. */
@@ -321,18 +332,19 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
     return !mayBeDuplex || this.#snapshot.upstreamOf(this.#route)?.options.http2 !== true;
   }
 
-  /** Waits for the body. Without `parsing`, the body is only buffered, for a limit with `fair`. */
-  #awaitBody(parsing: BodyParsing | undefined): void {
+  /** Waits for the body. A body that is not parsed is only buffered, for a limit with `fair`. */
+  #awaitBody(use: BodyParsing | BodyBuffering): void {
     assert(this.#wait === undefined, 'a request has one wait at a time');
 
     const downstream = this.#downstream;
-    this.#wait = new AwaitedBody(downstream, this, this.#context, this.#route, parsing);
+    this.#wait = new AwaitedBody(downstream, this, this.#context, this.#route, use);
     this.#wait.start(downstream.heldBody(this.#route, this.#context.server));
   }
 
   /**
    * Ends the wait for the body. An `error` means that the body could not be read: the request then
-   * fails if its limits require the body, and is decided without the body otherwise.
+   * fails if its limits require the body, and is decided without the body otherwise. A limit on LLM
+   * calls can still refuse it, if that limit turns out to need the body.
    */
   bodyRead(error: HttpError | undefined): void {
     this.#abortWait();
@@ -340,7 +352,8 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
 
     const { request, caller } = this.#downstream;
     const needed = this.#route.limits.bodyOf(request, caller);
-    this.#downstream.bodyReading = { needed, upstreamPath: request.upstreamPath, error };
+    this.#downstream.bodyReading = { needed, upstreamPath: request.upstreamPath };
+    request.bodyError = error;
     this.#report.recordBodyRead();
     const isRefused = error !== undefined && needed?.isRequired === true;
     if (isRefused) this.#refuseBody(error);

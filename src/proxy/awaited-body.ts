@@ -6,6 +6,8 @@
  * limits that do not need the body, so that a denied client cannot make Sluice buffer and parse
  * megabytes. Redis and leaders are not asked for this, so allowed requests never cost a second
  * round trip.
+ *
+ * The body of an LLM call can have 32 MiB, so it waits for its memory; see `body-memory.ts`.
  */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../base/clock.ts';
@@ -15,9 +17,14 @@ import { runAtOnce, STEP_BYTES } from '../base/steps.ts';
 import { runGuarded } from '../http/guard.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
+import { concatInSteps } from '../http/read-buffer.ts';
 import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
 import type { RequestDecision } from '../limiter/deciding/request-decision.ts';
-import type { StepQueue } from '../overload/step-queue.ts';
+import type { BodyClaim, BodyMemory } from '../overload/body-memory.ts';
+import { CLAIM_STEP_BYTES } from '../overload/body-memory.ts';
+import type { Ending, StepQueue } from '../overload/step-queue.ts';
+import type { Compression } from '../request/body/compressed-body.ts';
+import { decompress, maxExpandedBytes } from '../request/body/compressed-body.ts';
 import type { BodyFormat, NeededBody } from '../request/body/request-fields.ts';
 import { failedFields, readFields } from '../request/body/request-fields.ts';
 import { FAIR_BUFFER_BYTES } from './buffered-response.ts';
@@ -25,8 +32,10 @@ import type { Downstream } from './downstream.ts';
 import type { BodyReader, RequestBody } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';
 
-/** The largest body that limits can read: 8 MiB. */
-export const MAX_READ_BYTES = 8_388_608;
+/** An uncompressed body of up to this size never waits for memory. */
+const SMALL_CALL_BYTES = 1_048_576;
+/** A body is in memory twice while its chunks are joined, and again if a limit adds a field. */
+const COPIES = 2;
 
 /** What all awaited bodies of a gateway share. */
 export interface AwaitedBodyContext {
@@ -35,6 +44,7 @@ export interface AwaitedBodyContext {
   readonly nextTickAt: number;
   /** Reads the fields of large request bodies. */
   readonly bodySteps: StepQueue;
+  readonly bodyMemory: BodyMemory;
   readonly snapshot: { readonly ipv6Prefix: number };
 }
 
@@ -42,6 +52,15 @@ export interface AwaitedBodyContext {
 export interface BodyParsing {
   readonly needed: NeededBody;
   readonly format: BodyFormat;
+  /** The largest body that is read, before and after its decompression. */
+  readonly maxBytes: number;
+  readonly waitsForMemory: boolean;
+}
+
+/** A body is only received, up to {@link FAIR_BUFFER_BYTES}. */
+export interface BodyBuffering {
+  /** Why its fields cannot be read, if limits would read them. */
+  readonly error: HttpError | undefined;
 }
 
 /** Runs the steps of the wait for a body, and learns how that wait has ended. */
@@ -65,10 +84,11 @@ export class AwaitedBody implements BodyReader {
   readonly #route: Route;
   /** The address under which the reading of a large body is queued. */
   readonly #address: string;
-  /** Without `parsing`, the body is only received, up to {@link FAIR_BUFFER_BYTES}. */
-  readonly #parsing: BodyParsing | undefined;
-  /** The steps that read the fields. They exist once the body is complete. */
-  #steps: Steps<void> | undefined = undefined;
+  readonly #use: BodyParsing | BodyBuffering;
+  /** The bytes that may arrive before the body has to ask for more memory. */
+  #grantedBytes: number;
+  /** The steps that join the complete body, or read its fields. */
+  #steps: Steps<Ending> | undefined = undefined;
   /**
    * The check without the body, which begins at the end of the iteration in which the request
    * arrives.
@@ -83,14 +103,17 @@ export class AwaitedBody implements BodyReader {
     handler: AwaitedBodyHandler,
     context: AwaitedBodyContext,
     route: Route,
-    parsing: BodyParsing | undefined,
+    use: BodyParsing | BodyBuffering,
   ) {
     this.#downstream = downstream;
     this.#handler = handler;
     this.#context = context;
     this.#route = route;
     this.#address = countedAddress(downstream.request.clientIp, context.snapshot.ipv6Prefix);
-    this.#parsing = parsing;
+    this.#use = use;
+    // A body that is known to be large waits early, so that many waiting bodies hold little.
+    const isLarge = downstream.announcesMoreThan(SMALL_CALL_BYTES);
+    this.#grantedBytes = isLarge ? CLAIM_STEP_BYTES : SMALL_CALL_BYTES;
     this.#movedAt = context.nextTickAt;
   }
 
@@ -101,49 +124,138 @@ export class AwaitedBody implements BodyReader {
       this.#earlyCheck = this.#checkWithoutBody();
     };
     this.#context.clock.endOfIteration(() => this.#runIfAwaited(checkEarly));
-    body.collect(this, this.#parsing === undefined ? FAIR_BUFFER_BYTES : MAX_READ_BYTES);
+    body.collect(this, 'error' in this.#use ? FAIR_BUFFER_BYTES : this.#use.maxBytes);
   }
 
   /** Abandons the reading of fields. The handler gets no further calls. */
   abort(): void {
     this.#isAborted = true;
+    this.#downstream.bodyClaim?.stopWaiting();
     if (this.#steps !== undefined) this.#context.bodySteps.remove(this.#address, this.#steps);
   }
 
-  /** Whether the client owes a part of the body, and has sent nothing for more than `idleMs`. */
-  hasStalled(now: number, idleMs: number): boolean {
-    const { received, response } = this.#downstream;
-    if (received.complete || response.started) return false;
+  /** Returns an error if the body has waited more than `idleMs` for memory, or for its client. */
+  timeoutError(now: number, idleMs: number): HttpError | undefined {
+    const { received, response, bodyClaim } = this.#downstream;
+    const waitingSince = bodyClaim?.waitingSince;
+    if (waitingSince !== undefined) {
+      return now - waitingSince > idleMs ? HTTP_ERRORS.memory : undefined;
+    }
+
+    if (received.complete || response.started) return undefined;
     if (received.isDelayed) this.#movedAt = now;
 
-    return now - this.#movedAt > idleMs;
+    return now - this.#movedAt > idleMs ? HTTP_ERRORS.streamIdle : undefined;
   }
 
-  /** Notes that a part of the body has arrived. */
+  /** Notes that a part of the body has arrived, and pauses a body that has to wait for memory. */
   bodyMoved(): void {
     this.#movedAt = this.#context.nextTickAt;
+    const { received } = this.#downstream;
+    const parsing = this.#use;
+    if (received.received <= this.#grantedBytes || received.complete || this.#isAborted) return;
+    // Beyond `maxBytes`, the wait for the body is about to end.
+    if ('error' in parsing || !parsing.waitsForMemory || received.received > parsing.maxBytes)
+      return;
+
+    const bytes = received.received + CLAIM_STEP_BYTES;
+    const mostBytes = mostBytesOf(received.head.contentLength ?? parsing.maxBytes, parsing);
+    const resume = (): void => {
+      this.#grantedBytes = bytes;
+      this.#movedAt = this.#context.nextTickAt;
+      if (!received.isFlowing) received.resume();
+    };
+    if (this.#claim.take({ bytes, mostBytes }, this.#guarded(resume))) resume();
+    else received.pause();
   }
 
-  /** Reads a small body in one step, and a large body in steps between other requests. */
+  get #claim(): BodyClaim {
+    const downstream = this.#downstream;
+    downstream.bodyClaim ??= this.#context.bodyMemory.claimFor(this.#address, downstream.user);
+    return downstream.bodyClaim;
+  }
+
+  #guarded(step: () => void): () => void {
+    return () => runGuarded(this.#downstream.user, step);
+  }
+
+  /** Reads the complete body, once there is memory for its copies. */
   bodyBuffered(content: Buffer): void {
     if (this.#isAborted) return;
-    if (this.#parsing === undefined) {
-      this.#runIfAwaited(() => this.#end(undefined));
+
+    const use = this.#use;
+    if ('error' in use) {
+      this.#runIfAwaited(() => this.#end(use.error));
       return;
     }
 
-    const steps = this.#readFields(content, this.#parsing);
-    this.#steps = steps;
+    const compression = content.length === 0 ? undefined : compressionIn(use.format);
+    const isSmall = compression === undefined && content.length <= SMALL_CALL_BYTES;
+    if (isSmall || !use.waitsForMemory) {
+      this.#parse(content, use);
+      return;
+    }
+
+    const bytes = mostBytesOf(content.length, use);
+    const read = (): void => {
+      if (compression === undefined) this.#parse(content, use);
+      else this.#runIfAwaited(() => this.#decompress(content, compression, use));
+    };
+    if (this.#claim.take({ bytes, mostBytes: bytes }, this.#guarded(read))) read();
+  }
+
+  #decompress(content: Buffer, compression: Compression, parsing: BodyParsing): void {
+    const maxBytes = maxExpandedBytes(content.length, parsing.maxBytes);
+    const expanded = decompress(content, compression, maxBytes, () => this.#isAwaited());
+    void this.#downstream.resumeAfter(expanded, (result) => {
+      if (!this.#isAwaited()) return;
+
+      const chunks = Array.isArray(result) ? result : [];
+      const plainBytes = chunks.reduce((sum, { length }) => sum + length, 0);
+      this.#downstream.decompressedBytes = plainBytes;
+      this.#claim.shrinkTo(content.length + COPIES * plainBytes);
+      if (Array.isArray(result)) this.runInSteps(this.#joinAndParse(chunks, parsing));
+      else this.#end(result);
+    });
+  }
+
+  *#joinAndParse(chunks: readonly Buffer[], parsing: BodyParsing): Steps<void> {
+    this.#parse(yield* concatInSteps(chunks), parsing);
+  }
+
+  /** Runs a computation between other requests, unless the wait is aborted. */
+  runInSteps(steps: Steps<void>): void {
+    if (this.#isAborted) return;
+
+    this.#steps = this.#guardedSteps(steps);
+    this.#context.bodySteps.add(this.#address, this.#steps);
+  }
+
+  /** The end of a large body is heavy, because a limit that adds a field copies the whole body. */
+  *#guardedSteps(steps: Steps<void>): Steps<Ending> {
+    const { user, received, decompressedBytes } = this.#downstream;
+    try {
+      yield* steps;
+    } catch (error) {
+      user.onBug(error);
+    }
+    return Math.max(received.received, decompressedBytes) > SMALL_CALL_BYTES ? 'heavy' : 'light';
+  }
+
+  /** Reads a small body in one step, and a large body in steps between other requests. */
+  #parse(content: Buffer, parsing: BodyParsing): void {
+    const steps = this.#readFields(content, parsing);
     if (content.length <= STEP_BYTES) this.#runIfAwaited(() => runAtOnce(steps));
-    else this.#context.bodySteps.add(this.#address, steps);
+    else this.runInSteps(steps);
   }
 
   /** Stops waiting for a body that has grown too large to be collected. */
   bodyStreams(): void {
     // The body of an aborted wait must not keep growing either.
     this.#downstream.body?.pause();
+    this.#downstream.bodyClaim?.stopWaiting();
 
-    const error = this.#parsing === undefined ? undefined : HTTP_ERRORS.bodyTooLarge;
+    const error = 'error' in this.#use ? this.#use.error : HTTP_ERRORS.bodyTooLarge;
     this.#runIfAwaited(() => this.#end(error));
   }
 
@@ -196,4 +308,14 @@ export class AwaitedBody implements BodyReader {
     if (this.#earlyCheck === undefined) runGuarded(this.#downstream.user, decide);
     else void this.#downstream.resumeAfter(this.#earlyCheck, () => this.#runIfAwaited(decide));
   }
+}
+
+/** Returns the most memory that a body of this size needs until it is forwarded. */
+function mostBytesOf(bodyBytes: number, { format, maxBytes }: BodyParsing): number {
+  if (compressionIn(format) === undefined) return COPIES * bodyBytes;
+  return bodyBytes + COPIES * maxExpandedBytes(bodyBytes, maxBytes);
+}
+
+function compressionIn(format: BodyFormat): Compression | undefined {
+  return format.kind === 'json' ? format.compression : undefined;
 }

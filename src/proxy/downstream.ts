@@ -12,6 +12,7 @@ import { grpcTrailers } from '../http/grpc.ts';
 import type { Guard } from '../http/guard.ts';
 import type { ClientRequest, ClientResponse } from '../http/http-message.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
+import type { BodyClaim } from '../overload/body-memory.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
 import { RequestBody } from './forwarding/request-body.ts';
@@ -28,12 +29,11 @@ export interface DownstreamContext {
   readonly snapshot: RoutingSnapshot;
 }
 
-/** What limits have read of a body, and the error if the body could not be read. */
+/** What limits have read of a body. If it could not be read, `request.bodyError` says why. */
 interface BodyReading {
   readonly needed: NeededBody | undefined;
   /** The path decides whether the body is read as a call of an LLM. */
   readonly upstreamPath: string | undefined;
-  readonly error: HttpError | undefined;
 }
 
 /** A request of a client, what is known about it so far, and the response that the client gets. */
@@ -56,6 +56,10 @@ export class Downstream {
   caller = ANONYMOUS;
   /** The request body, once a limit, a queue or forwarding has begun to receive it. */
   body: RequestBody | undefined = undefined;
+  /** The memory of a large or compressed body that limits read. */
+  bodyClaim: BodyClaim | undefined = undefined;
+  /** The size of the decompressed copy of the body, which is kept until the response begins. */
+  decompressedBytes = 0;
   /** The `bodySizeOfReadings` of the matched route. It also applies on an alternative route. */
   bodySizeOfReadings: number | undefined = undefined;
   /** The last parsing of the body, which a second decision reuses if it needs the same fields. */

@@ -13,7 +13,7 @@ import { guardOf, runGuarded } from '../http/guard.ts';
 import { COLLECT_BYTES } from '../http/http-message.ts';
 import type { LimitSet, Waiting } from '../limiter/limit-set.ts';
 import type { ConnectionMemory } from '../overload/connection-memory.ts';
-import { MAX_READ_BYTES } from './awaited-body.ts';
+import { MAX_READ_BYTES } from '../request/body/request-fields.ts';
 import type { Downstream } from './downstream.ts';
 import type { BodyReader } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';

@@ -3,6 +3,7 @@
 import { SluiceError } from '../base/errors.ts';
 import type { AddressFiles } from '../base/network/address-files.ts';
 import type { GeoIp } from '../base/network/geoip.ts';
+import type { HttpError } from '../http/problems/http-errors.ts';
 import type { EmbeddedFile } from './body/embedded-files.ts';
 import type { JsonFields } from './body/json-fields.ts';
 import type { Claims } from './claims.ts';
@@ -45,6 +46,8 @@ export interface LimitedRequest {
   readonly certificate?: string | undefined;
   /** The body, if the request has one that a limit of the route reads. */
   readonly body?: RequestFields | undefined;
+  /** Why the gateway could not read `body`, if it has tried. Aliases have it in `original`. */
+  readonly bodyError?: HttpError | undefined;
   /**
    * Whether the body has no announced length. Over HTTP/2, no header shows this. It is not set for
    * requests that the gateway did not receive itself.
@@ -123,7 +126,7 @@ export interface SentField {
 export interface RequestFields {
   /** The fields of a JSON object. It is undefined for a form. */
   readonly json: JsonFields | undefined;
-  /** The body as it was received. */
+  /** The body as it was received, but decompressed. */
   readonly content: Buffer;
   /** The files that a JSON body embeds. They are searched only if a limit needs them. */
   readonly files: readonly EmbeddedFile[];

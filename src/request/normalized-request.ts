@@ -73,6 +73,7 @@ export class NormalizedRequest implements LimitedRequest {
   losesAuthorization = false;
   /** The fields of the body, once it has been read for the limits that need it. */
   body: RequestFields | undefined = undefined;
+  bodyError: HttpError | undefined = undefined;
   /**
    * Set if the request is invalid or has no route. Properties that could not be parsed are empty.
    */

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import type { Steps } from '../../src/base/steps.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';
+import type { Ending } from '../../src/overload/step-queue.ts';
 import { StepQueue } from '../../src/overload/step-queue.ts';
 
 /** A queue in which each step takes one millisecond, and adds its name to `ran`. */
@@ -56,4 +57,20 @@ test('computations pause while new connections arrive', (t) => {
 
   tasks.shift()?.();
   assert.equal(ran(), 'aaa');
+});
+
+test('only one computation with a heavy ending ends in an iteration', (t) => {
+  const { queue, tasks } = startQueue(t);
+  let ended = 0;
+  function* heavy(): Steps<Ending> {
+    yield;
+    ended++;
+    return 'heavy';
+  }
+  for (const steps of [heavy(), heavy()]) queue.add('192.0.2.1', steps);
+
+  for (const expected of [1, 2]) {
+    tasks.shift()?.();
+    assert.equal(ended, expected);
+  }
 });

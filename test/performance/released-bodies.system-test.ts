@@ -10,7 +10,7 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { MAX_READ_BYTES } from '../../src/proxy/awaited-body.ts';
+import { MAX_READ_BYTES } from '../../src/request/body/request-fields.ts';
 import { openSession } from '../support/clients/node-http2.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { startInProcess } from '../support/instances/app.ts';

@@ -5,7 +5,8 @@ import type { CredentialNames } from '../../http/credential-names.ts';
 import type { NeededBody } from '../../request/body/request-fields.ts';
 import type { ConditionSubject } from '../conditions/condition.ts';
 import { mayHold } from '../costs/hold-counter.ts';
-import { isKnownLlmCall, LLM_REQUEST_PATHS } from '../costs/llm/llm-request.ts';
+import { LLM_REQUEST_PATHS } from '../costs/llm/llm-request.ts';
+import { hasPricedBody, takesOnlyJson } from '../costs/llm/unread-body.ts';
 import type { MeteringContext } from '../costs/metering.ts';
 import type { DemandContext } from '../demands/request-demands.ts';
 import type { EvaluationContext, RouteContext } from '../evaluation.ts';
@@ -117,14 +118,15 @@ export function neededBodyOf(
     for (const path of [...bodyPathsOf(limit), ...costFieldsOf(limit), ...ofLlmCalls])
       paths.add(path);
 
-    if (requiresFields(limit, subject) || boundsLlmOutput(limit)) isRequired = true;
+    if (requiresFields(limit, subject)) isRequired = true;
   }
   if (paths.size === 0) return undefined;
 
   const keyAndConditionPaths = limits.flatMap(bodyPathsOf);
   const countsTokens = limits.some(({ cost }) => cost.llmTokens !== undefined);
   // Ollama and llama.cpp ignore Content-Type. If the body is required, a wrong type is refused.
-  const isAlwaysJson = countsTokens && !isRequired ? isKnownLlmCall : undefined;
+  const isAlwaysJson = countsTokens && !isRequired ? takesOnlyJson : undefined;
+  const isLlmCall = countsTokens && !limits.some(readsKeyOrCost) ? hasPricedBody : undefined;
   return {
     isRequired,
     paths: [...paths],
@@ -132,15 +134,19 @@ export function neededBodyOf(
     conditionPaths: limits.flatMap(({ condition }) => condition?.bodyPaths ?? []),
     needsFiles: countsTokens,
     isAlwaysJson,
+    isLlmCall,
   };
 }
 
 /** Whether a client could escape a limit with a body whose fields cannot be read. */
 function requiresFields(limit: Limit, subject: ConditionSubject | undefined): boolean {
-  const hasFields = limit.bodyKeys.length > 0 || costFieldsOf(limit).length > 0;
-  return (
-    isEnforced(limit) && (hasFields || limit.condition?.refusesUnreadableBody(subject) === true)
-  );
+  if (readsKeyOrCost(limit)) return true;
+  return isEnforced(limit) && limit.condition?.refusesUnreadableBody(subject) === true;
+}
+
+/** Whether an enforced limit takes its key or its cost from a field of the body. */
+function readsKeyOrCost(limit: Limit): boolean {
+  return isEnforced(limit) && (limit.bodyKeys.length > 0 || costFieldsOf(limit).length > 0);
 }
 
 /** Whether a limit reserves the most that an LLM call can cost, which needs a maximum. */

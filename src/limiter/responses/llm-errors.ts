@@ -37,6 +37,8 @@ const KINDS_BY_STATUS: ReadonlyMap<number, ErrorKind> = new Map([
   [400, { type: 'invalid_request_error', code: 'invalid_request' }],
   [401, { type: 'authentication_error', code: 'invalid_api_key' }],
   [403, { type: 'permission_error', code: 'blocked' }],
+  [413, { type: 'request_too_large', code: 'request_too_large' }],
+  [415, { type: 'invalid_request_error', code: 'invalid_request' }],
   [TOO_MANY_REQUESTS, { type: 'rate_limit_error', code: 'rate_limit_exceeded' }],
 ]);
 const QUOTA_USED_UP: ErrorKind = { type: 'rate_limit_error', code: 'insufficient_quota' };

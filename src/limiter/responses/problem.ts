@@ -2,6 +2,7 @@
 
 import { BoundedCache } from '../../base/bounded-cache.ts';
 import { formatMoney } from '../../base/money.ts';
+import { STATUS_CODES } from '../../base/network/http.ts';
 import type { RecordEnd } from '../../customers/records/record.ts';
 import type { ProblemResponse } from '../../http/problems/problem-response.ts';
 import type { Stopped } from '../deciding/request-decision.ts';
@@ -205,13 +206,14 @@ export function tooManyTokens(): Stopped {
 }
 
 /**
- * Creates the 400 for a request that is ambiguous or has an invalid cost.
+ * Creates the 400, or another 4xx, for a request that is ambiguous or has no valid cost.
  *
  * @param code stable error code, also for the access log
  * @param detail what the client has to change
  */
-export function badRequest(code: string, detail: string): ProblemResponse {
-  return { ...problem(400, { type: 'about:blank', title: 'Bad Request' }, detail, { code }), code };
+export function badRequest(code: string, detail: string, status = 400): ProblemResponse {
+  const title = STATUS_CODES[status] ?? 'Bad Request';
+  return { ...problem(status, { type: 'about:blank', title }, detail, { code }), code };
 }
 
 /**

@@ -12,11 +12,18 @@ import type { Steps } from '../../base/steps.ts';
 import { STEP_BYTES } from '../../base/steps.ts';
 import type { LimitedRequest, RequestFields } from '../limited-request.ts';
 import { AmbiguousField } from '../limited-request.ts';
+import type { Compression } from './compressed-body.ts';
+import { compressionOf } from './compressed-body.ts';
 import { findFiles } from './embedded-files.ts';
 import { FormFields, findValuesAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields, JsonPaths } from './json-fields.ts';
 import type { Boundary } from './multipart-fields.ts';
 import { readMultipart } from './multipart-fields.ts';
+
+/** The largest body that limits can read: 8 MiB. */
+export const MAX_READ_BYTES = 8_388_608;
+/** The largest body of an LLM call that limits can read: 32 MiB. Providers accept 32 MB. */
+export const MAX_LLM_BODY_BYTES = 33_554_432;
 
 /** The part of a request body that the limits of a route read. */
 export interface NeededBody {
@@ -38,6 +45,8 @@ export interface NeededBody {
   readonly needsFiles?: boolean;
   /** Whether servers read the body of a request as JSON, whatever its Content-Type says. */
   readonly isAlwaysJson?: ((request: LimitedRequest) => boolean) | undefined;
+  /** Whether a request is read as an LLM call, which may have {@link MAX_LLM_BODY_BYTES}. */
+  readonly isLlmCall?: ((request: LimitedRequest) => boolean) | undefined;
 }
 
 const CHARSET = ' *(?:; *charset="?utf-?8"?)?';
@@ -51,7 +60,8 @@ const MISLEADING_WORD = /boundary=|urlencoded|\/json/i;
 
 /** The kinds of bodies whose fields limits can read. */
 export type BodyFormat =
-  | { readonly kind: 'json' | 'url-encoded' }
+  | { readonly kind: 'json'; readonly compression?: Compression }
+  | { readonly kind: 'url-encoded' }
   | { readonly kind: 'multipart'; readonly boundary: Boundary };
 
 /**
@@ -59,12 +69,30 @@ export type BodyFormat =
  *
  * @param header the names and values of the request's header fields, alternating
  * @param isJson whether the body is known to be JSON, so that its Content-Type does not matter
+ * @param mayBeCompressed whether the caller decompresses JSON
  */
-export function formatOf(header: readonly string[], isJson = false): BodyFormat | undefined {
-  if (!/^(identity)?$/i.test(joinedValues(header, 'content-encoding'))) return undefined;
-  if (isJson) return { kind: 'json' };
+export function formatOf(
+  header: readonly string[],
+  isJson = false,
+  mayBeCompressed = false,
+): BodyFormat | undefined {
+  const format: BodyFormat | undefined = isJson
+    ? { kind: 'json' }
+    : formatOfType(joinedValues(header, 'content-type'));
+  const encoding = joinedValues(header, 'content-encoding');
+  if (!isCompressed(encoding)) return format;
+  if (!mayBeCompressed || format?.kind !== 'json') return undefined;
 
-  const type = joinedValues(header, 'content-type');
+  const compression = compressionOf(encoding);
+  return compression && { kind: 'json', compression };
+}
+
+/** Whether a value of Content-Encoding names any compression. A missing header is ''. */
+export function isCompressed(contentEncoding: string): boolean {
+  return !/^(identity)?$/i.test(contentEncoding);
+}
+
+function formatOfType(type: string): BodyFormat | undefined {
   if (FORM_TYPE.test(type)) return { kind: 'url-encoded' };
   if (JSON_TYPE.test(type)) return /urlencoded/i.test(type) ? undefined : { kind: 'json' };
 
@@ -73,7 +101,10 @@ export function formatOf(header: readonly string[], isJson = false): BodyFormat 
   return { kind: 'multipart', boundary: { text, isQuoted: quote !== '' } };
 }
 
-/** Reads the needed fields of a complete body. The result is undefined if the body is invalid. */
+/**
+ * Reads the needed fields of a complete body, which the caller has decompressed. The result is
+ * undefined if the body is invalid.
+ */
 export function readFields(
   format: BodyFormat,
   content: Buffer,
