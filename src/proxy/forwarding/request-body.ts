@@ -1,11 +1,17 @@
 /** Receives the body of a request, for the limits that read it and for the upstream. */
 import type { Buffer } from 'node:buffer';
+import type { Steps } from '../../base/steps.ts';
 import type { CarrierUser } from '../../http/connections/client-connection.ts';
 import type { BodyConsumer, ClientRequest } from '../../http/http-message.ts';
 import { COLLECT_BYTES } from '../../http/http-message.ts';
 import { forwardableTrailers } from '../../http/http-syntax.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
-import { BUFFER_OBJECT_BYTES, ownConcat } from '../../http/read-buffer.ts';
+import {
+  BUFFER_OBJECT_BYTES,
+  COPY_STEP_BYTES,
+  concatInSteps,
+  ownConcat,
+} from '../../http/read-buffer.ts';
 import type { UpstreamCall } from '../../http/upstream-client.ts';
 import type { Route } from '../router.ts';
 
@@ -23,6 +29,8 @@ export interface BodyReader {
   bodyMoved(): void;
   /** The body that was being collected is complete. */
   bodyBuffered(content: Buffer): void;
+  /** Runs the steps that join a large body, and then call `bodyBuffered`. */
+  runInSteps?(steps: Steps<void>): void;
   /** The body is too large to be collected. */
   bodyStreams(): void;
 }
@@ -65,6 +73,9 @@ export class RequestBody implements BodyConsumer {
   /** The bytes that are held in memory. */
   get buffered(): number {
     if (this.#chunks === undefined) return 0;
+    // A body that was sent in one piece has been freed, and its buffer is empty then.
+    if (this.#request.complete && this.#chunks[0]?.length === 0 && this.#chunks.length === 1)
+      return 0;
     return this.#request.received + this.#chunks.length * BUFFER_OBJECT_BYTES;
   }
 
@@ -157,10 +168,19 @@ export class RequestBody implements BodyConsumer {
       this.#call?.end(hasTrailers ? forwardableTrailers(trailers, removed) : []);
     } else if (this.#chunks !== undefined) {
       const [only] = this.#chunks;
-      const content =
-        this.#chunks.length === 1 && only !== undefined ? only : ownConcat(this.#chunks);
-      this.#chunks = [content];
-      this.#reader?.bodyBuffered(content);
+      if (this.#chunks.length === 1 && only !== undefined) this.#handOver(only);
+      else if (this.#request.received > COPY_STEP_BYTES && this.#reader?.runInSteps) {
+        this.#reader.runInSteps(this.#joinInSteps(this.#chunks));
+      } else this.#handOver(ownConcat(this.#chunks));
     }
+  }
+
+  *#joinInSteps(chunks: readonly Buffer[]): Steps<void> {
+    this.#handOver(yield* concatInSteps(chunks));
+  }
+
+  #handOver(content: Buffer): void {
+    this.#chunks = [content];
+    this.#reader?.bodyBuffered(content);
   }
 }

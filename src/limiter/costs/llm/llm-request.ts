@@ -31,6 +31,8 @@ const STREAM_OPTIONS = 'stream_options';
 const INCLUDE_USAGE = 'stream_options.include_usage';
 const USAGE_OPTIONS = '"stream_options":{"include_usage":true}';
 const ASK_USAGE = `,${USAGE_OPTIONS}`;
+/** The context window of the large models. Most of a longer body that was not read is files. */
+const MAX_UNREAD_TOKENS = 1_048_576;
 const SPACE = ' '.charCodeAt(0);
 const OPENING_BRACE = '{'.charCodeAt(0);
 
@@ -149,12 +151,12 @@ export class LlmRequest {
    * messages. For a body that could not be read, the number can grow while the body arrives.
    */
   get input(): number {
-    return this.#textBytes ?? this.#request.bodyBytes ?? 0;
+    return this.#textBytes ?? Math.min(this.#request.bodyBytes ?? 0, MAX_UNREAD_TOKENS);
   }
 
   /** Like {@link input}, but without the part of the body that has only been announced. */
   get arrivedInput(): number {
-    return this.#textBytes ?? this.#request.incompleteBodyBytes ?? this.input;
+    return this.#textBytes ?? Math.min(this.#request.incompleteBodyBytes ?? Infinity, this.input);
   }
 
   /** Whether {@link input} measures plain text. A compressed body has more tokens in a byte. */
@@ -217,7 +219,9 @@ export class LlmRequest {
     const content = this.#request.body?.content;
     if (isUnchanged || content === undefined) return undefined;
 
-    this.#extended ??= extended(withUsageOptions(content, this.#clientOptions), addition);
+    this.#extended ??= ownConcat(
+      extended(withUsageOptions(content, this.#clientOptions), addition),
+    );
     return this.#extended;
   }
 
@@ -284,11 +288,11 @@ function streamOptionsIn(json: JsonFields): MemberSpan | undefined {
 }
 
 /** Replaces the `stream_options` of a client, if it has any, by options that ask for the usage. */
-function withUsageOptions(content: Buffer, options: MemberSpan | undefined): Buffer {
-  if (options === undefined) return content;
+function withUsageOptions(content: Buffer, options: MemberSpan | undefined): Buffer[] {
+  if (options === undefined) return [content];
 
   const before = content.subarray(0, options.start);
-  return ownConcat([before, Buffer.from(USAGE_OPTIONS), content.subarray(options.end)]);
+  return [before, Buffer.from(USAGE_OPTIONS), content.subarray(options.end)];
 }
 
 /**
@@ -299,13 +303,14 @@ function isSigned(request: LimitedRequest): boolean {
   return !request.losesAuthorization && /^AWS4-/i.test(request.header('authorization') ?? '');
 }
 
-/** Inserts members, each with a leading comma, at the end of a JSON object. */
-function extended(content: Buffer, members: string): Buffer {
-  if (members === '') return content;
+/** Inserts members, each with a leading comma, at the end of a JSON object that is in parts. */
+function extended(parts: Buffer[], members: string): Buffer[] {
+  const content = parts.at(-1);
+  if (members === '' || content === undefined) return parts;
 
   const end = content.lastIndexOf('}');
   const before = content.subarray(0, end);
   const isEmpty = before.findLast((byte) => byte > SPACE) === OPENING_BRACE;
   const added = Buffer.from(isEmpty ? members.slice(1) : members);
-  return ownConcat([before, added, content.subarray(end)]);
+  return [...parts.slice(0, -1), before, added, content.subarray(end)];
 }

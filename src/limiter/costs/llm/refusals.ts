@@ -6,12 +6,7 @@ import type { InvalidRequest } from '../../demands/demands.ts';
 import { endpointOf } from './endpoint.ts';
 import { LlmRequest, mayBeTrue, opensWebSocket } from './llm-request.ts';
 import { adviceOnFilter } from './response-filters.ts';
-
-/**
- * A body that cannot be read is estimated at a token for each byte. From this size on, that is more
- * than any answer costs, so that no client gains by hiding a field in it.
- */
-const COSTLY_BODY_BYTES = 1_048_576;
+import { refuseUnreadBody } from './unread-body.ts';
 
 const SUBJECTS: Readonly<Record<Unmetered, string>> = {
   background: 'background responses, which are generated after the request has ended',
@@ -49,6 +44,7 @@ export function refusalOfLlmCall(
   if (request.method !== 'POST') return undefined;
 
   return (
+    refuseUnreadBody(limit, request) ??
     refuseUnmetered(limit, request) ??
     refuseFiltered(limit, request) ??
     refuseUnbounded(limit, request)
@@ -67,13 +63,12 @@ function refuseUnmetered(limit: Limit, request: LimitedRequest): InvalidRequest 
   if (kind !== undefined && !limit.allowUnmetered.includes(kind)) return unmetered(limit, kind);
   if (background === undefined || limit.allowUnmetered.includes('background')) return undefined;
 
-  const { body, bodyBytes = 0 } = request;
+  const { body } = request;
   if (body?.json !== undefined) {
     return mayBeTrue(body, background) ? unmetered(limit, 'background') : undefined;
   }
 
-  const isEmpty = request.header('content-length') === '0';
-  if (isEmpty || (body === undefined && bodyBytes >= COSTLY_BODY_BYTES)) return undefined;
+  if (request.header('content-length') === '0') return undefined;
   const advice =
     'The gateway cannot tell whether this body asks for a background ' +
     'response. Send valid JSON as application/json, uncompressed. ';

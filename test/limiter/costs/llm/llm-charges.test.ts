@@ -166,7 +166,7 @@ describe('charges of LLM calls', () => {
       (socket) => void socket.destroy(),
     );
     client.write(
-      'POST /v1/chat/completions HTTP/1.1\r\nHost: h\r\nX-Api-Key: a\r\n' +
+      'POST /v1/messages HTTP/1.1\r\nHost: h\r\nX-Api-Key: a\r\n' +
         'Content-Length: 2000000000\r\n\r\n{',
     );
     await eventually('the server has the header', () => gateway.server.requests === 1);

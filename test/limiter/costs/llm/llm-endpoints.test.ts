@@ -163,9 +163,12 @@ describe('endpoints of LLM APIs', () => {
 
   it('with `reserve: max`, refuse a request that cannot be given a maximum', async () => {
     const form = { 'Content-Type': 'application/x-www-form-urlencoded' };
-    for (const [body, headers] of Object.entries({ '{"n":1}': SIGNED, 'n=1': form })) {
+    for (const [body, headers, code] of [
+      ['{"n":1}', SIGNED, 'maximum_required'],
+      ['n=1', form, 'bad_body'],
+    ] as const) {
       const reply = await post('/bounded/chat/completions', 's', body, headers);
-      assert.deepEqual([reply.status, JSON.parse(reply.text()).code], [400, 'maximum_required']);
+      assert.deepEqual([reply.status, JSON.parse(reply.text()).code], [400, code]);
     }
   });
 });
