@@ -34,9 +34,9 @@ export interface HoldCounter {
 /** Strategies compare policies by identity, so each rate keeps its counter. */
 const counters = new WeakMap<PlannedRate, HoldCounter>();
 
-/** Whether a limit has holds if its windows are long enough. */
-export function mayHold({ isMoney, isMetered, cost, reserve }: Limit): boolean {
-  return reserve !== 0 && isMetered && (isMoney || cost.llmTokens !== undefined);
+/** Whether a limit reserves for LLM calls, and so has holds if its windows are long enough. */
+export function mayHold({ cost, reserve }: Limit): boolean {
+  return reserve !== 0 && cost.llmTokens !== undefined;
 }
 
 /** Whether the reservations of a rate are holds, so that its counter has only spent units. */
