@@ -228,7 +228,7 @@ describe("the team's total", () => {
   });
 
   it('includes the reported cost of a call whose client has left', async () => {
-    const file = readFinalFile(GUIDE).replace(/abandonTimeout: .*/, '');
+    const file = readFinalFile(GUIDE);
     await using team = await startTeam(file);
     await using impatient = await startTeam(
       file.replace('preserveHost: false', '$&\n    abandonTimeout: 2s'),
