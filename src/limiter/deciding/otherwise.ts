@@ -29,7 +29,8 @@ export function findEqual(
 
 /**
  * Whether the counters of an enforced limit have denied a request. A denial by `onFailure` or by
- * holds is no proof that the quota is used up, so it must not start overage or change the upstream.
+ * holds does not prove that the quota is spent, so it must neither start overage nor change the
+ * upstream.
  */
 export function isOverQuota(applied: AppliedLimit): boolean {
   if (applied.demand.limit.shadow) return false;
