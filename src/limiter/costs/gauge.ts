@@ -18,11 +18,8 @@ export interface Gauge {
   bound(): Bound;
   /** Returns what the request will probably cost, for `reserve: auto`. */
   guess(): number;
-  /**
-   * Returns what a long window with this capacity reserves under `reserve: auto`, if that can be
-   * more than the guess.
-   */
-  longest?(capacity: number): number;
+  /** Returns what a long window reserves under `reserve: auto`, if that can exceed the guess. */
+  longest?(sizes: QuotaSizes): number;
   /**
    * Returns what a response in progress will probably have cost in the end, or `undefined` as long
    * as the `held` units cover what has passed.
@@ -36,6 +33,14 @@ export interface Gauge {
   read(response: ObservedResponse | undefined, elapsedMs: number): CostReport;
   /** Improves later guesses with a successful response that has reported its final cost. */
   learn(response: ObservedResponse): void;
+}
+
+/** The numbers by which a reservation is sized. */
+export interface QuotaSizes {
+  /** The units that the rate allows. */
+  readonly capacity: number;
+  /** The units that the sender's own limit allows, if the rate is shared. */
+  readonly ceiling: number | undefined;
 }
 
 /** The most that a request can cost. */

@@ -95,7 +95,8 @@ export class Metering implements Meter, Charges {
     const demand = { ...unread, ...reservation, isReservation: limit.reserve !== 0 };
     if (demand.cost === 0 || !rates.some(({ policy }) => hasHolds(limit, policy))) return demand;
 
-    const holdOf: Demand['holdOf'] = (rate, expected) => holdSizeOf(demand, gauge, rate, expected);
+    const holdOf: Demand['holdOf'] = (capped, rate, expected) =>
+      holdSizeOf(capped, gauge, rate, expected);
     // A rate with a hold is charged nothing at first, so its needs do not follow from its cost.
     return { ...demand, needs: needsOf(demand), holdOf };
   }

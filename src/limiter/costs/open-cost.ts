@@ -66,9 +66,9 @@ export class OpenCost {
 
   #raise(rate: AppliedRate, units: number, response: ObservedResponse): void {
     const { gauge, evaluation } = this.#deps;
-    const { holdOf } = this.#applied.demand;
-    if (rate.hold !== undefined && holdOf !== undefined) {
-      rate.hold.raise(holdOf(rate.planned, units).units, evaluation.context);
+    const { demand } = this.#applied;
+    if (rate.hold !== undefined && demand.holdOf !== undefined) {
+      rate.hold.raise(demand.holdOf(demand, rate.planned, units).units, evaluation.context);
     } else if (this.#elapsedMs < countedMsOf(rate)) {
       evaluation.correctRate(rate, units);
     } else {

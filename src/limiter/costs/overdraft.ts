@@ -6,6 +6,7 @@
  * window, and a fixed part in a short one. This needs no state, so it holds over all instances. It
  * does not bound the last call, which need not fit.
  */
+import type { QuotaSizes } from './gauge.ts';
 import type { LlmRequest } from './llm/llm-request.ts';
 
 /**
@@ -21,6 +22,13 @@ const LONGEST_ANSWER_TOKENS = 131_072;
 const LONG_ANSWER_TOKENS = 128_000;
 /** However small a quota is, it has room for this many such answers at the same time. */
 const PARALLEL_LONG_ANSWERS = 4;
+/** The input that stands in for what a body does not show, such as a document: a usual context. */
+const LONG_INPUT_TOKENS = 200_000;
+/** However small a quota is, it has room for this many such inputs at the same time. */
+const PARALLEL_LONG_INPUTS = 16;
+
+/** Returns what a call costs with this output, and with input that its body does not show. */
+type CallPrice = (outputTokens: number, unseenInputTokens?: number) => number;
 
 /**
  * Returns the fewest output tokens that a call reserves in a short window. Do not apply it to a key
@@ -36,21 +44,28 @@ export function leastOutputOf(call: LlmRequest, maxOutput: number): number {
 
 /**
  * Returns the units that a call reserves in a long window, for its input and its longest output.
- * A long answer also stands in for costs that the body does not show, such as those of a document.
  *
  * @param maxOutput stands in for a missing maximum of the call, if the limit sets it
- * @param unitsWith returns what the call costs with this many output tokens
  */
 export function longestCallUnits(
   call: LlmRequest,
   maxOutput: number | undefined,
-  capacity: number,
-  unitsWith: (outputTokens: number) => number,
+  { capacity, ceiling = Number.POSITIVE_INFINITY }: QuotaSizes,
+  unitsWith: CallPrice,
 ): number {
   const output = call.output ?? (maxOutput === undefined ? undefined : call.answers * maxOutput);
-  if (output !== undefined && !call.hasUnseenCosts) return unitsWith(output);
+  const input = unitsWith(0);
+  const withinQuota = input + call.answers * (capacity / PARALLEL_LONG_ANSWERS);
+  let units =
+    output === undefined
+      ? Math.min(unitsWith(call.answers * LONG_ANSWER_TOKENS), withinQuota)
+      : unitsWith(output);
 
-  const withinQuota = unitsWith(0) + call.answers * (capacity / PARALLEL_LONG_ANSWERS);
-  const longAnswer = Math.min(unitsWith(call.answers * LONG_ANSWER_TOKENS), withinQuota);
-  return Math.max(longAnswer, unitsWith(output ?? 0));
+  if (call.hasUnseenCosts) {
+    const withLongInput = unitsWith(output ?? LONG_ANSWER_TOKENS, LONG_INPUT_TOKENS);
+    units = Math.max(units, Math.min(withLongInput, capacity / PARALLEL_LONG_INPUTS));
+  }
+
+  // The sender's last call need not fit its own limit, so it can spend one answer more than that.
+  return Math.min(units, ceiling + unitsWith(LONGEST_ANSWER_TOKENS) - input);
 }

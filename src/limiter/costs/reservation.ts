@@ -58,16 +58,18 @@ function reserveGuess(gauge: Gauge, capacity: number): ReservedUnits {
  * @param expected the cost of the reservation, or what a response in progress will probably cost
  */
 export function holdSizeOf(
-  { limit, key }: Demand,
+  { limit, key, ceiling, senderPaysEstimate }: Demand,
   gauge: Gauge,
   { policy, capacity }: PlannedRate,
   expected: number,
 ): HoldSize {
   if (limit.reserve === 'max') return { units: expected, leavesHalf: false };
 
-  const longest = hasLongWindow(policy) ? (gauge.longest?.(capacity) ?? 0) : 0;
+  const longest = hasLongWindow(policy) ? (gauge.longest?.({ capacity, ceiling }) ?? 0) : 0;
   const granularity = limit.granularityOf(key);
-  const leavesHalf = granularity === 'shared' || granularity === 'team';
+  // A key from a header is shared too, if the request also has a limit with a narrower key.
+  const leavesHalf =
+    granularity === 'shared' || granularity === 'team' || senderPaysEstimate === true;
   const most = leavesHalf ? Math.ceil(capacity / 2) : capacity;
   return { units: Math.min(wholeUnits(Math.max(longest, expected)), most), leavesHalf };
 }

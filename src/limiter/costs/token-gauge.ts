@@ -2,7 +2,7 @@
 import type { CallBill } from './call-bill.ts';
 import { billOf } from './call-bill.ts';
 import type { Estimates } from './estimates.ts';
-import type { Bound, CostReport, Gauge } from './gauge.ts';
+import type { Bound, CostReport, Gauge, QuotaSizes } from './gauge.ts';
 import type { LlmRequest } from './llm/llm-request.ts';
 import type { LlmResponse } from './llm/llm-response.ts';
 import type { Tokens } from './llm/tokens.ts';
@@ -77,11 +77,15 @@ export class TokenGauge implements Gauge {
   }
 
   /** Earlier calls must not lower this number, so none of the input counts as cached. */
-  longest(capacity: number): number {
+  longest(sizes: QuotaSizes): number {
     const { call, maxOutput, setsMaxOutput } = this.#subject;
     const input = inputOf(this.#guessedInput);
-    return longestCallUnits(call, setsMaxOutput ? maxOutput : undefined, capacity, (output) =>
-      this.#expectedPrice.unitsOf({ ...NO_TOKENS, input, output }),
+    return longestCallUnits(
+      call,
+      setsMaxOutput ? maxOutput : undefined,
+      sizes,
+      (output, unseen = 0) =>
+        this.#expectedPrice.unitsOf({ ...NO_TOKENS, input: input + unseen, output }),
     );
   }
 

@@ -27,11 +27,11 @@ class Fleet {
   readonly #instances;
   readonly #running = new Set([0, 1]);
 
-  constructor(limit: object = {}, startAt = '2024-01-10T12:00Z') {
+  constructor(limit: object = {}, { startAt = '2024-01-10T12:00Z', others = {} } = {}) {
     const text = JSON.stringify({
       upstreams: { llm: { servers: ['http://127.0.0.1:1'] } },
-      routes: [{ upstream: 'llm', limits: ['budget'] }],
-      limits: { budget: { ...BUDGET, ...limit } },
+      routes: [{ upstream: 'llm', limits: ['budget', ...Object.keys(others)] }],
+      limits: { budget: { ...BUDGET, ...limit }, ...others },
     });
     const loaded = loadConfig(text, 'test', {});
     assert('config' in loaded, JSON.stringify(loaded));
@@ -55,9 +55,14 @@ class Fleet {
     return instance;
   }
 
-  call(body: object = {}, on = 0): Call {
+  call(body: object = {}, on = 0, member = 'ada'): Call {
     const { set } = this.#instance(on);
-    const decided = set.decide(post(set, { model: 'large', ...body }), { waiting: {} });
+    const headers: Record<string, string> = { 'x-member': member, 'x-team': 'acme' };
+    const request = {
+      ...post(set, { model: 'large', ...body }),
+      header: (name: string) => headers[name],
+    };
+    const decided = set.decide(request, { waiting: {} });
     if (!(decided instanceof Promise)) return { decision: decided };
 
     const call: Call = { decision: undefined };
@@ -156,7 +161,9 @@ describe('parallel calls', () => {
 
   it('are bounded if they ask for short answers about long documents', () => {
     const about = (part: object): object => ({ max_tokens: 100, messages: [{ content: [part] }] });
-    assert.equal(new Fleet().burst(60, about({ type: 'file', file: { file_id: 'a' } })).length, 4);
+    const file = about({ type: 'file', file: { file_id: 'a' } });
+    assert.equal(new Fleet().burst(60, file).length, 17);
+    assert.equal(new Fleet({ rate: '$1/1d' }).burst(60, file).length, 16);
     assert.equal(new Fleet().burst(60, about({ type: 'text', text: 'file' })).length, 60);
   });
 
@@ -184,6 +191,28 @@ describe('parallel calls', () => {
     assert(passes(fleet.call({ max_tokens: 1e9 })));
     assert.deepEqual(await fleet.counter('global'), { spent: 45 * DOLLAR, reserved: 2.5 * DOLLAR });
     assert(passes(fleet.call({ max_tokens: 500 }, 1)));
+  });
+});
+
+describe('a team budget beside the budgets of its members', () => {
+  const team = (key: string, rate: string): Fleet =>
+    new Fleet(
+      { key, rate },
+      { others: { own: { ...BUDGET, key: 'header:x-member', rate: '$5/1d' } } },
+    );
+  const oneCallEach = (fleet: Fleet, members: number, body: object): Call[] =>
+    Array.from({ length: members }, (_, i) => fleet.call(body, i % 2, `m${i}`)).filter(passes);
+
+  it('holds the calls that exceed the budgets of the members', () => {
+    assert.equal(oneCallEach(team('global', '$50/1mo'), 10, LONG).length, 5);
+  });
+
+  it('holds no more for a huge maximum than a member can really spend', () => {
+    assert.equal(oneCallEach(team('global', '$500/1mo'), 20, { max_tokens: 1e9 }).length, 20);
+  });
+
+  it('leaves half to the others if a header names the team', () => {
+    assert.equal(oneCallEach(team('header:x-team', '$10/1mo'), 3, LONG).length, 2);
   });
 });
 
@@ -282,7 +311,7 @@ describe('a hold', () => {
   });
 
   it('takes nothing from the next month, and neither does the cost of its call', async () => {
-    const fleet = new Fleet({}, '2024-01-31T23:59:59Z');
+    const fleet = new Fleet({}, { startAt: '2024-01-31T23:59:59Z' });
     const january = fleet.call({ max_tokens: 1_000_000 });
     await fleet.advance(2_000);
 
