@@ -387,7 +387,12 @@ describe('upgrades', { concurrency: true }, () => {
 
     heldTasks = [];
     flooder.socket.write(Buffer.alloc(32_000_000));
-    await eventually('the eviction', () => closed.includes('memory'));
+    await eventually('the eviction', () => {
+      if (closed.includes('memory')) return true;
+      // The kernel can take more of the flood than one iteration may transfer.
+      for (const task of heldTasks?.splice(0) ?? []) task();
+      return false;
+    });
     neighbor.send('ping');
     server.write('pong');
     // The gateway has looked at all earlier input by the time that it answers a new connection.
