@@ -74,6 +74,11 @@ export interface RequestEvent {
    * none.
    */
   readonly estimates?: readonly number[];
+  /**
+   * The JSON body of a chat completion, if the request is one. The shipped meter then reserves its
+   * cost, and charges `units` as the output tokens that the response reports.
+   */
+  readonly chat?: object;
   /** Whether the client sends a denied request again after `Retry-After`. */
   readonly retries?: boolean;
   /** The client disconnects if it has no response after this time. Default: never. */

@@ -13,7 +13,9 @@ import type { ManagedConnection } from '../../../src/redis/connections/connect.t
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import type { loadSharing } from '../../../src/runtime/limiter/instance-limiter.ts';
 import { InstanceLimiter } from '../../../src/runtime/limiter/instance-limiter.ts';
+import { post } from '../instances/limiter.ts';
 import type { Disks } from './disks.ts';
+import type { RequestEvent } from './history.ts';
 import { KEY_HEADER } from './history.ts';
 import { InstanceClock } from './instance-clock.ts';
 import type { SimulatedPeers } from './instance-peers.ts';
@@ -52,6 +54,8 @@ export class Instance {
   isReady = false;
   /** The number of charges that it has reported as uncertain. */
   uncertainCharges = 0;
+  /** The number of counters that it has reported as lost and restored. */
+  restoredCounters = 0;
   /** The unused leased units that it has returned to the store, with the time of the history. */
   readonly returnedLeases: { limit: string; at: number; units: number }[] = [];
   #limits: LimitSet;
@@ -87,6 +91,9 @@ export class Instance {
           ...silentTelemetry,
           uncertainCharges: (_reason, count) => {
             this.uncertainCharges += count;
+          },
+          counterRestored: () => {
+            this.restoredCounters += 1;
           },
           leaseUnits: (limit, result, units) => {
             if (result !== 'returned') return;
@@ -146,7 +153,7 @@ export class Instance {
   /** Decides on a request, which may wait until `signal` reports that its client has left. */
   decide(
     clientIp: string,
-    cost: number,
+    { cost = 1, chat }: Pick<RequestEvent, 'cost' | 'chat'>,
     trace: DecisionTrace,
     signal: AbortSignal,
   ): RequestDecision | Promise<RequestDecision> {
@@ -170,7 +177,8 @@ export class Instance {
       sentValues: () => [],
     };
     const waiting = this.#limits.mayWait ? { signal, current: () => this.#limits } : undefined;
-    return this.#limits.decide(request, { trace, waiting });
+    const sent = chat === undefined ? request : { ...post(this.#limits, chat), clientIp };
+    return this.#limits.decide(sent, { trace, waiting });
   }
 
   reload(config: Config): void {

@@ -166,6 +166,17 @@ function correct({ decision, settledAt }: PlayedRequest, units: number): void {
   for (const applied of charges.limits) charges.correct(applied, units);
 }
 
+/** Shows the meter of a chat completion a whole response, which reports the units as its output. */
+function reportUsage({ decision, units }: PlayedRequest): void {
+  const meter = decision?.charges?.meter;
+  if (meter === undefined) return;
+
+  const usage = { prompt_tokens: 0, completion_tokens: units };
+  meter.begin(200, ['Content-Type', 'application/json']);
+  meter.data(Buffer.from(JSON.stringify({ choices: [], usage })));
+  meter.end();
+}
+
 class Player {
   readonly #history: History;
   readonly #modules: Modules;
@@ -322,7 +333,7 @@ class Player {
       fallback: (limit) => request.fallbacks.add(limit),
     };
     instance.clock.receive(() => {
-      const decision = instance.decide(addressOfClient(client), cost, trace, connection.signal);
+      const decision = instance.decide(addressOfClient(client), event, trace, connection.signal);
       const decided = (decision: RequestDecision): void => this.#decided(request, decision, event);
       if (decision instanceof Promise) this.#watch(decision.then(decided));
       else decided(decision);
@@ -364,6 +375,7 @@ class Player {
     if (request.settledAt !== NEVER) return;
 
     correct(request, request.units);
+    reportUsage(request);
     request.settledAt = this.#now;
     request.decision?.charges?.settle();
   }

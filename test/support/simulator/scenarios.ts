@@ -1,11 +1,13 @@
 /** The kinds of histories that each seed stands for, with their checks. */
 import { checkBans, drawBans } from './bans-scenario.ts';
 import { checkChangeStream, drawLateChanges, drawRepair } from './change-stream-scenario.ts';
+import { checkBudgets, checkTeamBudget } from './check-budgets.ts';
 import { checkFailover } from './check-failover.ts';
 import { checkFleet } from './check-fleet.ts';
 import { checkHistory } from './check-history.ts';
 import { checkQuota } from './check-quota.ts';
 import { checkData, drawData } from './data-scenario.ts';
+import { drawBudgets, drawTeamBudget } from './draw-budgets.ts';
 import { drawFailover } from './draw-failover.ts';
 import { drawFleet, drawPartition } from './draw-fleet.ts';
 import type { DrawOptions } from './draw-history.ts';
@@ -59,6 +61,8 @@ export const SCENARIOS: readonly Scenario[] = [
   { name: 'hung-leaders', draw: drawHungLeader, check: checkHungLeader },
   ...andSteadyClientAlone({ name: 'waiting', draw: drawWaiting, check: checkWaiting }),
   ...andSteadyClientAlone({ name: 'bans', draw: drawBans, check: checkBans }),
+  { name: 'budgets', draw: drawBudgets, check: checkBudgets },
+  { name: 'budgets', draw: drawTeamBudget, check: checkTeamBudget },
 ];
 
 /** The names of the scenarios, each once. */
