@@ -565,3 +565,31 @@ describe('a leader that stops gracefully', () => {
     assert.equal(played.requests.filter(({ fallbacks }) => fallbacks.size > 0).length, 0);
   });
 });
+
+describe('a member of a team that waits for its own holds', () => {
+  const call = (at: number, on: number, client: number, maximum: number): HistoryEvent => {
+    return { at, do: 'request', on, client, chat: { max_tokens: maximum }, ms: 20_000 };
+  };
+
+  it('does not keep a teammate waiting whose checks always follow its own', async () => {
+    const { requests } = await playHistory({
+      ...WITH_REDIS,
+      delays: { ...delays, minMs: 3, maxMs: 3 },
+      limits: {
+        member: { rate: '100000/1d', cost: 'llm-tokens' },
+        team: { rate: '140000/1d', cost: 'llm-tokens', key: 'global' },
+      },
+      events: [
+        call(1_000, 0, 0, 50_000),
+        call(1_010, 0, 0, 50_000),
+        // Each check of this call holds the rest of the team's budget for one round trip.
+        call(2_000, 0, 0, 50_000),
+        call(2_002, 1, 1, 500),
+      ],
+    });
+
+    const teammate = requests.at(-1);
+    assert(teammate !== undefined && isAllowed(teammate));
+    assert(teammate.decidedAt < 2_250, `allowed at ${teammate.decidedAt}`);
+  });
+});

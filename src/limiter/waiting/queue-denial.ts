@@ -1,5 +1,6 @@
 /** What a denial means for a request that is willing to wait. */
 import type { Policy } from '../../algorithms/policy.ts';
+import { hash } from '../../base/hash.ts';
 import type { FailurePolicy } from '../../base/vocabulary/limit-options.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import { HELD_BY_OTHERS } from '../costs/hold.ts';
@@ -11,6 +12,11 @@ import type { Demand } from '../demands/demands.ts';
 const PERMIT_POLL_MS = 50;
 /** The same for holds. They last for seconds, and each check takes and refunds one. */
 const HOLD_POLL_MS = 200;
+/**
+ * Each counter is polled up to this much earlier. The check of a waiting member briefly holds units
+ * of its team, too, and would deny a teammate again and again if both polled at the same interval.
+ */
+const HOLD_POLL_SPREAD_MS = 64;
 /** The longest time between two checks, because refunds come earlier than a retry time. */
 const MAX_POLL_MS = 1_000;
 /** The time for which instances that compete for a token bucket let its tokens gather. */
@@ -87,7 +93,7 @@ export function queueDenialOf(
       continue;
     }
     if (decision === HELD_BY_OTHERS) {
-      pollMs = Math.max(pollMs, HOLD_POLL_MS);
+      pollMs = Math.max(pollMs, HOLD_POLL_MS - (hash(rate.counter, 0) % HOLD_POLL_SPREAD_MS));
       continue;
     }
 
