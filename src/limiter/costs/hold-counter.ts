@@ -13,13 +13,17 @@ export const HOLD_TTL_MS = 30_000;
 const LONG_WINDOW_MS = 3_600_000;
 
 /**
- * A reply shows how much is held only while the counter is below its limit. With room for the whole
- * quota and one more hold, the counter is full only if the quota is certainly held.
+ * A store reports only the remaining units of a counter, and never fewer than 0, so a full counter
+ * hides how much is held. With a limit of twice the quota, and holds of at most the quota, the
+ * counter is full only if earlier holds already cover the whole quota.
  */
 const ROOM_FACTOR = 2;
 /** Renewals exceed the limit of the counter for a moment, and must not reach `MAX_UNITS`. */
 const MAX_LIMIT = Math.floor(MAX_UNITS / 4);
-/** Each scale has its own counter. With large steps, a key that gets another quota keeps it. */
+/**
+ * A quota that is too large for a sliding window is held in coarser units. The scale is part of the
+ * counter's name, and grows in large steps, so that a new quota rarely hides the existing holds.
+ */
 const SCALE_STEP = 1_000;
 
 /** The counter of the holds on one rate. */

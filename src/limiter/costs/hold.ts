@@ -2,9 +2,9 @@
  * A hold is a reservation that is kept apart from what is spent, like a hold on a credit card.
  *
  * **The problem.** Suppose that a call reserves $12 of a monthly budget of $50, in the counter of
- * that budget. After five such calls, other instances see a full counter, and tell the client to
+ * that budget. After five such calls, other instances see a full counter, and ask the client to
  * return next month, although the calls may end in a second and cost a cent each. And if the
- * instance crashes, nobody refunds the $60.
+ * instance crashes, the $60 are never refunded.
  *
  * **The solution** is a second counter for each such rate and key: a sliding window of 30 seconds.
  *
@@ -17,7 +17,7 @@
  * 4. In the end, it charges its real cost to the budget, and then refunds its hold.
  *
  * Each charge comes before its refund, so a call can count twice for a moment, but is never
- * missing. A hold that nobody refunds leaves the window by itself. The second counter is an
+ * missing. A hold whose refund is lost leaves the window by itself. The second counter is an
  * ordinary one, so every strategy shares it and recovers it like any other counter.
  */
 import type { Clock, Timer } from '../../base/clock.ts';
@@ -122,7 +122,7 @@ export class Hold<Rate extends AskedCheck> {
   /** Returns the units of the rate that were held before this request. */
   #heldByOthers({ remaining, share = 1 }: Decision): number {
     const { policy, scale } = this.#counter;
-    // A share is rounded down, which must not look like a hold.
+    // `remaining` of a share is rounded down. The lost fraction must not count as a hold.
     const usedOfShare = Math.floor(policy.limit * share - remaining - this.check.cost);
     return (usedOfShare / share) * scale;
   }
@@ -162,7 +162,7 @@ export class Hold<Rate extends AskedCheck> {
     settle(this.check, 0, context);
   }
 
-  /** Charges the hold anew, even above the limit, and refunds its last charge. Never rejects. */
+  /** Charges the hold again, even above the limit, and refunds its last charge. Never rejects. */
   async #renew(context: HoldContext): Promise<void> {
     const { check } = this;
     const renewal = { ...check, cost: this.#cost, needs: 0 };
