@@ -37,6 +37,8 @@ export interface Endpoint {
   readonly unmetered?: Unmetered;
   /** The field with which a request asks to be answered after its response has ended. */
   readonly background?: string;
+  /** Whether most servers lack the field {@link background}, so that an unread body may pass. */
+  readonly isBackgroundRare?: true;
   /** Finds the model in the path. If it finds none, the model is in the field `model`. */
   readonly model?: RegExp;
   /**
@@ -96,6 +98,9 @@ const PROVIDERS: Readonly<Record<string, readonly Endpoint[]>> = {
       // Newer models reject `max_tokens`, and some other servers know nothing else.
       maximums: ['max_tokens', 'max_completion_tokens'],
       needsIncludeUsage: true,
+      // xAI then responds with an ID, by which a GET fetches the answer.
+      background: 'deferred',
+      isBackgroundRare: true,
       files: CHAT_FILES,
     },
     {

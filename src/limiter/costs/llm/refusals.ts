@@ -59,7 +59,7 @@ function refuseFiltered(limit: Limit, request: LimitedRequest): InvalidRequest |
 }
 
 function refuseUnmetered(limit: Limit, request: LimitedRequest): InvalidRequest | undefined {
-  const { unmetered: kind, background } = endpointOf(request);
+  const { unmetered: kind, background, isBackgroundRare } = endpointOf(request);
   if (kind !== undefined && !limit.allowUnmetered.includes(kind)) return unmetered(limit, kind);
   if (background === undefined || limit.allowUnmetered.includes('background')) return undefined;
 
@@ -68,7 +68,7 @@ function refuseUnmetered(limit: Limit, request: LimitedRequest): InvalidRequest 
     return mayBeTrue(body, background) ? unmetered(limit, 'background') : undefined;
   }
 
-  if (request.header('content-length') === '0') return undefined;
+  if (isBackgroundRare || request.header('content-length') === '0') return undefined;
   const advice =
     'The gateway cannot tell whether this body asks for a background ' +
     'response. Send valid JSON as application/json, uncompressed. ';

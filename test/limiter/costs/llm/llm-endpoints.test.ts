@@ -114,6 +114,7 @@ describe('endpoints of LLM APIs', () => {
             'Content-Encoding': 'gzip',
           }),
       ],
+      ['background', (limit) => post(`/${limit}/chat/completions`, 'k', '{"deferred":true}')],
       ['batches', (limit) => post(`/${limit}/messages/%62atches`, 'k')],
       ['batches', (limit) => post(`/${limit}/models/m:batchGenerateContent`, 'k')],
       ['binary-streams', (limit) => post(`/${limit}/model/m/converse-stream`, 'k')],
@@ -129,6 +130,18 @@ describe('endpoints of LLM APIs', () => {
     }
     assert.equal((await post('/plain/responses', 'k', '{"background":false}')).status, 200);
     assert.equal((await post('/plain/images/edits', 'k', '{"background":"opaque"}')).status, 200);
+  });
+
+  it('are not taken for deferred chats unless they ask for that', async () => {
+    for (const body of [
+      '{"deferred":false}',
+      '{"deferred":null}',
+      '{"background":true,"metadata":{"deferred":true}}',
+    ]) {
+      assert.equal((await post('/plain/chat/completions', 'chat', body)).status, 200, body);
+    }
+    const chunked = { 'Transfer-Encoding': 'chunked' };
+    assert.equal((await post('/plain/chat/completions', 'chat', '0\r\n\r\n', chunked)).status, 200);
   });
 
   it('need a unit left even if they may escape metering', async () => {
