@@ -9,9 +9,11 @@ import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { formatRequest, request } from '../support/clients/http.ts';
 import { openSession } from '../support/clients/node-http2.ts';
+import { RawClient } from '../support/clients/raw-http.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const CALLS = 8;
 const PATH = '/v1/chat/completions';
@@ -19,8 +21,9 @@ const HEADERS = { 'content-type': 'application/json' };
 /** This heap gives connections the 128 MiB that they have in a pod of 512 MiB. */
 const SMALL_POD = { NODE_OPTIONS: '--max-old-space-size=256' };
 
-function start(llm: object): Promise<Gateway> {
+function start(llm: object, settings: object = {}): Promise<Gateway> {
   const config = {
+    ...settings,
     upstreams: { llm },
     routes: [{ upstream: 'llm', limits: ['tokens'] }],
     limits: { tokens: { key: 'ip', rate: '1000000000/1m', cost: 'llm-tokens' } },
@@ -85,6 +88,45 @@ test('large streams wait for an HTTP/2 upstream, which keeps a body until it res
   const body = bodyOf(true);
   const replies = Array.from({ length: CALLS }, () => request({ ...call, body }));
   for (const reply of await Promise.all(replies)) assert.equal(reply.status, 200, reply.text());
+});
+
+test('a call that gets no memory within streamIdleTimeout gets a 503 and a log line', async (t) => {
+  const mayAnswer = Promise.withResolvers<void>();
+  let arrived = 0;
+  const upstream = await startUpstream(async (message, response) => {
+    await finished(message.resume());
+    arrived++;
+    await mayAnswer.promise;
+    response.end();
+  });
+  t.after(() => upstream.close());
+  await using gateway = await start(
+    { servers: [upstream.url] },
+    { server: { streamIdleTimeout: '5s' } },
+  );
+
+  // An edited body stays until its response begins, and two of them leave no room for a third.
+  const call = { port: gateway.port, method: 'POST', path: PATH, headers: HEADERS };
+  const body = bodyOf(true);
+  const running = [];
+  for (const count of [1, 2]) {
+    running.push(request({ ...call, body }));
+    await eventually('the call arrives', () => arrived === count);
+  }
+  const waiting = await RawClient.open(t, gateway.port);
+  waiting.send(formatRequest({ ...call, body }).toString('latin1', 0, 150_000));
+  await waiting.until((text) => text.includes('out_of_memory'));
+  waiting.socket.destroy();
+  mayAnswer.resolve();
+
+  assert.match(waiting.text, /^HTTP\/1.1 503 /);
+  const line = await eventually(
+    'the log line',
+    () => /.*out_of_memory.*/.exec(gateway.stdout())?.[0],
+  );
+  assert.match(line, /waited .* streamIdleTimeout.*raise the memory limit/);
+  for (const reply of await Promise.all(running)) assert.equal(reply.status, 200);
+  assert.equal((await request({ ...call, body })).status, 200);
 });
 
 test('a client that leaves during its upload frees its memory', async (t) => {

@@ -87,7 +87,7 @@ export interface Additions {
   readonly window?: number;
   /** Whether the client never ends its HTTP/2 stream. */
   readonly staysOpen?: boolean;
-  /** What an HTTP/1.1 client sends behind its request. */
+  /** What the client sends behind its request. Over HTTP/2, it continues the body. */
   readonly rest?: string;
 }
 
@@ -111,14 +111,15 @@ export function inputOf(version: Version, shape: Shape, additions: Additions): s
     block += shape.isIndexed ? LITERAL_TO_INDEX + literal.slice(1) : literal;
   }
 
-  const { window = 65_535, staysOpen = false } = additions;
+  const { window = 65_535, staysOpen = false, rest = '' } = additions;
+  const data = body + rest;
   const end = staysOpen ? 0 : END_STREAM;
   let input = PREFACE + frame(FRAMES.settings, 0, 0, INITIAL_WINDOW_SETTING + uint32(window));
-  input += frame(FRAMES.headers, END_HEADERS | (body === '' ? end : 0), 1, block);
+  input += frame(FRAMES.headers, END_HEADERS | (data === '' ? end : 0), 1, block);
   const { frameBytes = MAX_FRAME_BYTES } = shape;
-  for (let at = 0; at < body.length; at += frameBytes) {
-    const isLast = at + frameBytes >= body.length;
-    input += frame(FRAMES.data, isLast ? end : 0, 1, body.slice(at, at + frameBytes));
+  for (let at = 0; at < data.length; at += frameBytes) {
+    const isLast = at + frameBytes >= data.length;
+    input += frame(FRAMES.data, isLast ? end : 0, 1, data.slice(at, at + frameBytes));
   }
   return input;
 }

@@ -19,6 +19,7 @@ import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import type { SecureContextOptions } from 'node:tls';
+import { CLAIM_STEP_BYTES } from '../../src/overload/body-memory.ts';
 import { memoryBudget } from '../../src/overload/memory-budget.ts';
 import { WAIT_BYTES } from '../../src/proxy/queue-wait.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
@@ -49,6 +50,7 @@ const READS_BODY = { key: 'body:model|ip', rate: '100000/1m' };
 /** How to make Sluice hold requests at a place. */
 interface Setup extends Additions {
   readonly config: object;
+  readonly env?: Readonly<Record<string, string>>;
   /** Where the clients connect, if not to the proxy. */
   readonly port?: number;
   /** Makes further requests wait. It is called after the first requests have compiled the code. */
@@ -94,6 +96,20 @@ const PLACES: readonly Place[] = [
     only: 'HTTP/2',
     accepts: ({ body }) => body !== undefined,
     start: async () => ({ config: site('http://127.0.0.1:9'), staysOpen: true }),
+  },
+  {
+    name: 'while its body waits for memory',
+    accepts: ({ body }) => body === undefined,
+    start: async () => ({
+      config: site('http://127.0.0.1:9', { key: 'ip', rate: '1000000000/1m', cost: 'llm-tokens' }),
+      // With this heap, an address begins one such body at a time. The first body never ends.
+      env: { NODE_OPTIONS: '--max-old-space-size=256' },
+      method: 'POST',
+      fields: ['content-type', 'application/json', 'content-length', '32000000'],
+      // Sluice stops reading at the last byte.
+      rest: ' '.repeat(CLAIM_STEP_BYTES + 1),
+      staysOpen: true,
+    }),
   },
   ...Object.entries({
     'a chunk extension': `1;${'a'.repeat(4_000)}`,
@@ -308,7 +324,7 @@ class ProbedSluice {
     const probe = join(import.meta.dirname, 'memory-probe.ts');
     const process = await startAsChildProcess({
       program: [node, ...flags, '--expose-gc', '--import', probe, main],
-      env: { UV_THREADPOOL_SIZE: '1', PROBE_PIPE: pipe },
+      env: { UV_THREADPOOL_SIZE: '1', PROBE_PIPE: pipe, ...setup.env },
       config: {
         listen: '127.0.0.1:0',
         admin: { listen: '127.0.0.1:0' },
