@@ -117,7 +117,7 @@ export class PooledCall implements UpstreamCall {
    * Removes the complete body from the request and returns it, so that a response that lasts for
    * minutes does not keep it in memory. A retry is another call, with a request of its own.
    */
-  takeBody(): Buffer | undefined {
+  takeBody(): UpstreamRequest['body'] {
     const { body } = this.request;
     this.request.body = undefined;
     return body;

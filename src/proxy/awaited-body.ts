@@ -34,7 +34,7 @@ import type { Route } from './router.ts';
 
 /** An uncompressed body of up to this size never waits for memory. */
 const SMALL_CALL_BYTES = 1_048_576;
-/** A body is in memory twice while its chunks are joined, and again if a limit adds a field. */
+/** A body is in memory twice while its chunks are joined. */
 const COPIES = 2;
 
 /** What all awaited bodies of a gateway share. */
@@ -231,7 +231,7 @@ export class AwaitedBody implements BodyReader {
     this.#context.bodySteps.add(this.#address, this.#steps);
   }
 
-  /** The end of a large body is heavy, because a limit that adds a field copies the whole body. */
+  /** The end of a large body is heavy, because forwarding it fills a socket with megabytes. */
   *#guardedSteps(steps: Steps<void>): Steps<Ending> {
     const { user, received, decompressedBytes } = this.#downstream;
     try {

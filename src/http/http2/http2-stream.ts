@@ -159,6 +159,25 @@ export class Http2Stream {
     return isHeld;
   }
 
+  /**
+   * Ends the message with chunks that are queued without a copy, and then sent frame by frame.
+   * @param chunks must not change afterwards. There is at least one, and none is empty.
+   */
+  endWith(chunks: readonly Buffer[]): void {
+    if (this.isClosed) return;
+    this.isAnswered = true;
+
+    for (const chunk of chunks) {
+      this.#queue.push(chunk);
+      this.queued += chunk.length;
+    }
+    this.#trailers = [];
+    this.#mux.progressed(FRAMES_PER_MESSAGE * chunks.length);
+
+    while (this.queued > 0 && !this.isBlocked) this.sendNext();
+    if (this.queued > 0) this.#mux.wait(this);
+  }
+
   /** Returns how many bytes of a new chunk can be sent now. They must not overtake the queue. */
   #sendableOf(chunk: Buffer): number {
     if (this.queued > 0) return 0;

@@ -14,6 +14,7 @@ import assert from 'node:assert/strict';
 import type { Buffer } from 'node:buffer';
 import type { ErrorLog } from '../../base/logger.ts';
 import type { Telemetry } from '../../base/vocabulary/telemetry.ts';
+import type { BodyPieces } from '../../http/body-pieces.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import { AmbiguousField } from '../../request/limited-request.ts';
 import { needsOf } from '../../sharing/strategy.ts';
@@ -193,7 +194,7 @@ export class Metering implements Meter, Charges {
     return this;
   }
 
-  get body(): Buffer | undefined {
+  get body(): BodyPieces | undefined {
     return this.#editor?.body;
   }
 

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
+import { BodyPieces } from '../../../src/http/body-pieces.ts';
 import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { RawClient, rawRequest, values } from '../../support/clients/raw-http.ts';
@@ -23,7 +24,7 @@ function metered(bodies: (string | undefined)[] = [undefined]): {
   const left = [...bodies];
   const meter: Meter = {
     get body() {
-      return left[0] === undefined ? undefined : Buffer.from(left[0]);
+      return left[0] === undefined ? undefined : new BodyPieces([Buffer.from(left[0])]);
     },
     awaitsUsage: false,
     awaitsMoney: false,

@@ -13,7 +13,8 @@
  */
 import { Buffer } from 'node:buffer';
 import { fieldValue } from '../../../base/network/flat-fields.ts';
-import { ownConcat } from '../../../http/read-buffer.ts';
+import { BodyPieces } from '../../../http/body-pieces.ts';
+import { ownCopy } from '../../../http/read-buffer.ts';
 import { FILE_BYTES } from '../../../request/body/embedded-files.ts';
 import type { JsonFields, MemberSpan } from '../../../request/body/json-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
@@ -33,8 +34,6 @@ const USAGE_OPTIONS = '"stream_options":{"include_usage":true}';
 const ASK_USAGE = `,${USAGE_OPTIONS}`;
 /** The context window of the large models. Most of a longer body that was not read is files. */
 const MAX_UNREAD_TOKENS = 1_048_576;
-const SPACE = ' '.charCodeAt(0);
-const OPENING_BRACE = '{'.charCodeAt(0);
 
 /** The fields that are read of a request. */
 export const LLM_REQUEST_PATHS = [
@@ -107,7 +106,7 @@ export class LlmRequest {
   /** Fields to add to the request. If the server rejects the first ones, it gets the next. */
   #additions: string[] = [];
   /** The body with the first additions, once it has been asked for. */
-  #extended: Buffer | undefined = undefined;
+  #extended: BodyPieces | undefined = undefined;
   #filter: UsageEventFilter | undefined = undefined;
   #hasUnseenCosts: boolean | undefined = undefined;
 
@@ -212,14 +211,14 @@ export class LlmRequest {
   }
 
   /** Replaces the request body. If it is undefined, the original body is sent. */
-  get body(): Buffer | undefined {
+  get body(): BodyPieces | undefined {
     const [addition = ''] = this.#additions;
     const isUnchanged = addition === '' && this.#clientOptions === undefined;
     // Only the request holds the original body, so that it is freed if the client leaves.
     const content = this.#request.body?.content;
     if (isUnchanged || content === undefined) return undefined;
 
-    this.#extended ??= ownConcat(
+    this.#extended ??= new BodyPieces(
       extended(withUsageOptions(content, this.#clientOptions), addition),
     );
     return this.#extended;
@@ -292,7 +291,7 @@ function withUsageOptions(content: Buffer, options: MemberSpan | undefined): Buf
   if (options === undefined) return [content];
 
   const before = content.subarray(0, options.start);
-  return [before, Buffer.from(USAGE_OPTIONS), content.subarray(options.end)];
+  return [before, ownCopy(Buffer.from(USAGE_OPTIONS)), content.subarray(options.end)];
 }
 
 /**
@@ -310,7 +309,7 @@ function extended(parts: Buffer[], members: string): Buffer[] {
 
   const end = content.lastIndexOf('}');
   const before = content.subarray(0, end);
-  const isEmpty = before.findLast((byte) => byte > SPACE) === OPENING_BRACE;
-  const added = Buffer.from(isEmpty ? members.slice(1) : members);
+  const isEmpty = parts.length === 1 && !before.includes('"');
+  const added = ownCopy(Buffer.from(isEmpty ? members.slice(1) : members));
   return [...parts.slice(0, -1), before, added, content.subarray(end)];
 }

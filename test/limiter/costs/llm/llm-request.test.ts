@@ -65,11 +65,16 @@ test('every POST uses tokens, unless its path is exactly that of a free endpoint
   }
 });
 
-test('a changed body keeps only its own bytes in memory', () => {
-  for (const sent of ['{"stream":true}', '{"stream":true,"stream_options":{}}']) {
-    const { body } = chat(sent);
-    assert.ok(body);
-    assert.equal(body.buffer.byteLength, body.length, sent);
+test('a changed body holds no memory but the original body and the added bytes', () => {
+  for (const members of ['"stream":true', '"stream":true,"stream_options":{}']) {
+    const sent = `{${members},"user":"${'a'.repeat(100_000)}"}`;
+    const body = jsonBody(Buffer.from(sent), LLM_REQUEST_PATHS);
+    const request = { ...facts({ method: 'POST', path: '/v1/chat/completions' }), body };
+    const pieces = new LlmRequest(request, 50).body?.pieces ?? [];
+
+    const added = pieces.filter(({ buffer }) => buffer !== body?.content.buffer);
+    assert(added.length > 0, members);
+    for (const { buffer } of added) assert(buffer.byteLength < 100, members);
   }
 });
 
