@@ -101,8 +101,29 @@ export class Price {
    * count, because the server may ignore the wish.
    */
   expectedInTier(serviceTier: string | undefined): Price {
-    const asked = this.inTier(serviceTier) ?? this;
-    return asked.mostOf(1, 1) > this.mostOf(1, 1) ? asked : this;
+    return this.orHigher(this.inTier(serviceTier) ?? this);
+  }
+
+  /** Returns the other price if it is higher, and otherwise this price. */
+  orHigher(other: Price): Price {
+    return other.mostOf(1, 1) > this.mostOf(1, 1) ? other : this;
+  }
+
+  /** Returns the price of text with a surcharge, which applies only to list prices. */
+  withSurcharge(factor: number): Price {
+    if (factor === 1 || !this.isListed) return this;
+
+    const pricesAt: PricesAt = (inputTokens) => {
+      const prices = this.#source.pricesAt(inputTokens);
+      return {
+        input: factor * prices.input,
+        cacheRead: factor * prices.cacheRead,
+        cacheWrite: factor * prices.cacheWrite,
+        cacheWriteLong: factor * prices.cacheWriteLong,
+        output: factor * prices.output,
+      };
+    };
+    return new Price({ pricesAt });
   }
 
   /** Returns the units that these tokens cost as text. */

@@ -43,14 +43,14 @@ export class TokenGauge implements Gauge {
   readonly needsBody = true;
   readonly isFree: boolean;
   readonly #subject: TokenSubject;
-  /** The price of reservations: that of the requested model in the requested tier. */
+  /** The price of reservations. */
   readonly #expectedPrice: Price;
   /** The input in the reservation. It stays the same while other responses teach the estimates. */
   readonly #guessedInput: Tokens;
 
   constructor(subject: TokenSubject) {
     this.#subject = subject;
-    this.#expectedPrice = subject.price.expectedInTier(subject.serviceTier);
+    this.#expectedPrice = expectedPriceOf(subject);
     this.isFree = subject.price.isFree;
 
     // What a client only announces must not hold the tokens of others.
@@ -188,4 +188,13 @@ export class TokenGauge implements Gauge {
   #unitsWithOutput(output: number): number {
     return this.#expectedPrice.unitsOf({ ...this.#guessedInput, output });
   }
+}
+
+/** Returns the highest price of the models that a call names, with its tier and its surcharges. */
+function expectedPriceOf({ call, price, serviceTier, pricing }: TokenSubject): Price {
+  let highest = price.expectedInTier(serviceTier).withSurcharge(call.surcharge);
+  for (const { model, surcharge } of call.fallbackModels) {
+    highest = highest.orHigher((pricing.ofOtherModel(model) ?? price).withSurcharge(surcharge));
+  }
+  return highest;
 }

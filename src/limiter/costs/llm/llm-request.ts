@@ -22,6 +22,8 @@ import { AmbiguousField } from '../../../request/limited-request.ts';
 import { ENDPOINTS, endpointOf, modelInPath } from './endpoint.ts';
 import { asksForReasoning, REASONING_OPTIONS } from './hidden-reasoning.ts';
 import { answerCountOf, outputBoundOf } from './output-bound.ts';
+import type { FallbackModel } from './price-options.ts';
+import { fallbackModelsOf, PRICE_OPTIONS, requestedSurchargeOf } from './price-options.ts';
 import type { Endpoint } from './providers.ts';
 import { ANSWER_COUNTS, OVERRIDING_MAXIMUMS } from './providers.ts';
 import { RESPONSE_FIELDS } from './response-filters.ts';
@@ -45,6 +47,7 @@ export const LLM_REQUEST_PATHS = [
     ...OVERRIDING_MAXIMUMS,
     ...ANSWER_COUNTS,
     ...REASONING_OPTIONS,
+    ...PRICE_OPTIONS,
     'model',
     'prompt',
     'service_tier',
@@ -97,6 +100,9 @@ export class LlmRequest {
   readonly obstacle: 'signed' | 'not-json' | undefined = undefined;
   /** Whether the request turns reasoning on. */
   readonly asksForReasoning: boolean;
+  /** The factor on the list prices of tokens that the request asks for, or 1. */
+  readonly surcharge: number;
+  readonly fallbackModels: readonly FallbackModel[];
   readonly #request: LimitedRequest;
   readonly #endpoint: Endpoint;
   /** The bytes of text in the body. It is undefined if the body could not be read. */
@@ -122,10 +128,12 @@ export class LlmRequest {
     this.#request = request;
     this.#endpoint = endpoint;
     this.asksForReasoning = asksForReasoning(body?.json);
+    this.surcharge = requestedSurchargeOf(body);
+    this.fallbackModels = fallbackModelsOf(body);
     this.#textBytes = textBytesOf(body, endpoint);
 
     const { tokens, additions } = outputBoundOf(body, endpoint, maxOutput);
-    this.output = tokens;
+    this.output = tokens && Math.max(tokens, ...this.fallbackModels.map(({ output }) => output));
     this.answers = answerCountOf(body, endpoint);
     if (endpoint.maximums === undefined || body === undefined) return;
 

@@ -7,6 +7,7 @@
  */
 import type { JsonFields } from '../../../request/body/json-fields.ts';
 import { workOfIterations } from './iterations.ts';
+import { surchargeOf } from './price-options.ts';
 import { tokensIn } from './reported-usage.ts';
 import type { UsageForm } from './response-forms.ts';
 import { IMAGES_EXTRACTOR, MESSAGES_FORM, USAGE_FORMS } from './response-forms.ts';
@@ -67,12 +68,6 @@ const OTHER_TOOLS = 'other_tools';
 const PAID_ITEM = /^"(web_search|file_search|code_interpreter|image_generation)_call"$/;
 /** The default model of OpenAI's image tool, and the tokens of a square image of high quality. */
 const ASSUMED_IMAGE = { model: 'gpt-image-1', tokens: 4_160 };
-
-/** Anthropic's surcharges. The price catalog lacks them, so they are only estimates. */
-const SURCHARGES = [
-  { field: 'speed', value: 'fast', factor: 2 },
-  { field: 'inference_geo', value: 'us', factor: 1.1 },
-];
 
 /** xAI reports its bill in ticks. */
 const TICKS_PER_DOLLAR = 1e10;
@@ -140,10 +135,9 @@ export class ReportedWork {
     const source = isObject(usage) && { source: { usage, extractors: form?.extractors ?? [] } };
     const work = [{ ...first, extras, ...source }, ...others, ...this.#workOfTools(tools, extras)];
 
-    let surcharge = 1;
-    for (const { field, value, factor } of SURCHARGES) {
-      if ((stringAt(usage, field) ?? stringAt(opening, field)) === value) surcharge *= factor;
-    }
+    const surcharge = surchargeOf(
+      (field, value) => (stringAt(usage, field) ?? stringAt(opening, field)) === value,
+    );
     return { work, surcharge, dollars: dollarsIn(usage), isIncomplete: this.#isIncomplete };
   }
 

@@ -1,10 +1,10 @@
-/** Reads parsed parts of a response. A server can send any shape, so nothing here throws. */
+/** Reads parsed parts of a response or a request. They can have any shape, so nothing throws. */
 import { MAX_COST } from '../../demands/request-cost.ts';
 
 /** No usage is nested this deeply. The bound keeps the search from overflowing the stack. */
 const MAX_DEPTH = 8;
 
-/** Parses a part of a response. Returns `undefined` if it is missing or invalid. */
+/** Parses a part of a body. Returns `undefined` if it is missing or invalid. */
 export function parsed(json: string | undefined): unknown {
   try {
     return json === undefined ? undefined : JSON.parse(json);
