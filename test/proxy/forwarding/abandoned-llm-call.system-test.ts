@@ -579,8 +579,9 @@ describe('without abandonTimeout', () => {
 describe('if memory is short, a paid call', () => {
   const options = { connectionBytes: 1_000_000, upstream: { requestBufferBytes: 1_000_000 } };
   const body = 'x'.repeat(600_000);
+  // The body of a PUT is kept for a retry, whereas the body of a POST is freed once it is written.
   const LARGE_CALL =
-    'POST / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n' +
+    'PUT / HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n' +
     `${body.length.toString(16)}\r\n${body}\r\n0\r\n\r\n`;
 
   it('goes on without its request body after its client has left', async (t) => {
