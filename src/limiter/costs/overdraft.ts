@@ -20,12 +20,10 @@ const MAX_OVERDRAFT = 9;
 const LONGEST_ANSWER_TOKENS = 131_072;
 /** The answer that a long window assumes for a call without a maximum. */
 const LONG_ANSWER_TOKENS = 128_000;
-/** However small a quota is, it has room for this many such answers at the same time. */
-const PARALLEL_LONG_ANSWERS = 4;
 /** The input that stands in for what a body does not show, such as a document: a usual context. */
 const LONG_INPUT_TOKENS = 200_000;
-/** However small a quota is, it has room for this many such inputs at the same time. */
-const PARALLEL_LONG_INPUTS = 16;
+/** However small a quota is, it has room for this many such calls at the same time. */
+const PARALLEL_LONG_CALLS = 4;
 
 /** Returns what a call costs with this output, and with input that its body does not show. */
 type CallPrice = (outputTokens: number, unseenInputTokens?: number) => number;
@@ -55,7 +53,7 @@ export function longestCallUnits(
 ): number {
   const output = call.output ?? (maxOutput === undefined ? undefined : call.answers * maxOutput);
   const input = unitsWith(0);
-  const withinQuota = input + call.answers * (capacity / PARALLEL_LONG_ANSWERS);
+  const withinQuota = input + call.answers * (capacity / PARALLEL_LONG_CALLS);
   let units =
     output === undefined
       ? Math.min(unitsWith(call.answers * LONG_ANSWER_TOKENS), withinQuota)
@@ -63,7 +61,7 @@ export function longestCallUnits(
 
   if (call.hasUnseenCosts) {
     const withLongInput = unitsWith(output ?? LONG_ANSWER_TOKENS, LONG_INPUT_TOKENS);
-    units = Math.max(units, Math.min(withLongInput, capacity / PARALLEL_LONG_INPUTS));
+    units = Math.max(units, Math.min(withLongInput, capacity / PARALLEL_LONG_CALLS));
   }
 
   // The sender's last call need not fit its own limit, so it can spend one answer more than that.

@@ -99,7 +99,8 @@ export function budgetExceeded(
 export function quotaReserved(policies: readonly string[], retryAfter: number): ProblemResponse {
   const detail =
     'Requests in progress have reserved the rest of the quota. ' +
-    `Retry in ${formatWait(retryAfter)}, or send fewer requests at the same time.`;
+    `Retry in ${formatWait(retryAfter)}. To run more requests at the same time, set a lower ` +
+    'maximum for their output.';
   const members = { 'violated-policies': policies };
   return problem(429, PROBLEMS.quotaExceeded, detail, members, RATE_LIMIT_EXCEEDED);
 }

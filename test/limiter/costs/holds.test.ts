@@ -163,7 +163,7 @@ describe('parallel calls', () => {
     const about = (part: object): object => ({ max_tokens: 100, messages: [{ content: [part] }] });
     const file = about({ type: 'file', file: { file_id: 'a' } });
     assert.equal(new Fleet().burst(60, file).length, 17);
-    assert.equal(new Fleet({ rate: '$1/1d' }).burst(60, file).length, 16);
+    assert.equal(new Fleet({ rate: '$1/1d' }).burst(60, file).length, 4);
     assert.equal(new Fleet().burst(60, about({ type: 'text', text: 'file' })).length, 60);
   });
 
