@@ -7,17 +7,12 @@
  */
 import assert from 'node:assert/strict';
 import type * as Catalog from '@pydantic/genai-prices';
-import type {
-  MatchLogic,
-  ModelInfo,
-  ModelPrice,
-  PriceCalculation,
-  PriceOptions,
-} from '@pydantic/genai-prices';
+import type { ModelInfo, ModelPrice, PriceCalculation, PriceOptions } from '@pydantic/genai-prices';
 import type { Config } from '../../config/config.ts';
-import type { Extractor, Extras, Tokens, Work } from './llm/tokens.ts';
+import { extrasOf, usageOf } from './catalog-usage.ts';
+import type { Extras, Tokens, Work } from './llm/tokens.ts';
 import { inputOf } from './llm/tokens.ts';
-import { countsIn } from './llm/usage-object.ts';
+import { isNamed, providersToSearch } from './model-names.ts';
 
 /** The units that one token of text costs, by its kind. */
 export interface TokenPrices {
@@ -54,14 +49,6 @@ export interface ListedModel extends ListPrices {
   readonly pricesOfTier: (serviceTier: string) => ListPrices | undefined;
 }
 
-/**
- * The providers to search if none is configured. With `undefined`, the catalog infers the maker of
- * the model from its name. That fails for embeddings, and for the names of Bedrock. These come
- * before Google, whose catalog would match them with the prices of Vertex AI.
- */
-const DEFAULT_PROVIDERS = [undefined, 'openai', 'aws', 'google'];
-/** The provider whose names have the form `maker/model`. */
-const ROUTER = 'openrouter';
 /** Limits in money count millionths of a dollar. */
 export const UNITS_PER_DOLLAR = 1_000_000;
 
@@ -74,8 +61,6 @@ const NEEDED_PRICES = Object.entries({
 });
 /** Google bills a call of these models as one search, however many queries it has made. */
 const ONE_SEARCH_PER_CALL = /^gemini-[12]\./;
-/** The parts of a name that give only the version of a model, such as a date or `-v1:0`. */
-const VERSION = /[-@](?:latest|preview|exp|v\d+(?::\d+)?|\d{2,})(?=$|[-@:])|[-@]$/g;
 
 let catalog: typeof Catalog | undefined;
 
@@ -113,6 +98,19 @@ export function findListedModel(name: string, provider?: string): ListedModel | 
   return undefined;
 }
 
+/** Returns the units that tokens cost as text. */
+export function textUnitsOf(tokens: Tokens, textPrices: PricesAt): number {
+  const { input, cacheRead, cacheWrite, cacheWriteLong = 0, output } = tokens;
+  const prices = textPrices(inputOf(tokens));
+  return (
+    input * prices.input +
+    cacheRead * prices.cacheRead +
+    cacheWrite * prices.cacheWrite +
+    cacheWriteLong * prices.cacheWriteLong +
+    output * prices.output
+  );
+}
+
 function loaded(): typeof Catalog {
   assert(catalog !== undefined, 'the price catalog is loaded before the first request');
   return catalog;
@@ -130,75 +128,35 @@ function listPricesOf(
   const input = listed['input_mtok'];
   if (input === undefined) return undefined;
 
+  const textPrices: PricesAt = (inputTokens) => pricesAt(listed, input, inputTokens);
   const billOf = (work: Work): Bill | undefined => {
     // The catalog would charge nothing for output that has no price.
     if (work.tokens.output > 0 && !('output_mtok' in listed)) return undefined;
 
-    const { other_tools: otherTools = 0, ...extras } = extrasOf(work);
+    const { other_tools: otherTools = 0, ...extras } = extrasOf(work, loaded());
     if (ONE_SEARCH_PER_CALL.test(model.id) && 'web_searches' in extras) extras['web_searches'] = 1;
 
-    const dollars = dollarsOf(usageOf(work.tokens, extras), name, options);
-    if (dollars === undefined) return undefined;
+    // Most calls have only text, and the catalog needs much longer for the same sum.
+    const isOnlyText = Object.keys(extras).length === 0 && !('requests_kcount' in listed);
+    const units = isOnlyText
+      ? textUnitsOf(work.tokens, textPrices)
+      : catalogUnitsOf(usageOf(work.tokens, extras), name, options);
+    if (units === undefined) return undefined;
 
     const lacksPrice = otherTools > 0 || !covers(model, listed, extras) || !isNamed(model, name);
-    return { units: dollars * UNITS_PER_DOLLAR, lacksPrice };
+    return { units, lacksPrice };
   };
-  return { pricesAt: (inputTokens) => pricesAt(listed, input, inputTokens), billOf };
+  return { pricesAt: textPrices, billOf };
 }
 
 /** The catalog throws if a part is larger than its whole, and servers can report anything. */
-function dollarsOf(usage: Extras, name: string, options: PriceOptions): number | undefined {
+function catalogUnitsOf(usage: Extras, name: string, options: PriceOptions): number | undefined {
   try {
-    return loaded().calcPrice(usage, name, options)?.total_price;
+    const dollars = loaded().calcPrice(usage, name, options)?.total_price;
+    return dollars === undefined ? undefined : dollars * UNITS_PER_DOLLAR;
   } catch {
     return undefined;
   }
-}
-
-/** Returns the extras of some work, with those that the catalog extracts from its usage. */
-function extrasOf({ extras, source }: Work): Record<string, number> {
-  const all = { ...extras };
-  // Extractors are slow if they fail, and the usage of most calls has no details for them.
-  if (source === undefined || !countsIn(source.usage).some(([path]) => /details\./i.test(path))) {
-    return all;
-  }
-  for (const extractor of source.extractors) {
-    for (const [unit, count = 0] of Object.entries(extract(source.usage, extractor))) {
-      if (count > 0) all[unit] = count;
-    }
-  }
-  return all;
-}
-
-/** Runs an extractor of the catalog. It finds nothing if the usage lacks a field that it needs. */
-function extract(usage: object, [providerId, flavor]: Extractor): Catalog.Usage {
-  const provider = loaded().findProvider({ providerId });
-  assert(provider !== undefined, `the price catalog has the provider ${providerId}`);
-  try {
-    const response = { usage, usageMetadata: usage, response: { usage } };
-    return loaded().extractUsage(provider, response, flavor).usage;
-  } catch {
-    return {};
-  }
-}
-
-/** Returns the counts as the catalog takes them: each count includes its more specific counts. */
-function usageOf(tokens: Tokens, extras: Extras): Extras {
-  const { cacheRead, cacheWrite, cacheWriteLong = 0, output } = tokens;
-  const usage: Record<string, number> = {
-    cache_write_1h_tokens: cacheWriteLong,
-    ...extras,
-    input_tokens: inputOf(tokens),
-    cache_read_tokens: cacheRead,
-    cache_write_tokens: cacheWrite + cacheWriteLong,
-    output_tokens: output,
-  };
-  // If a response does not say how much of a medium was cached, it is as little as fits.
-  for (const medium of ['audio', 'image', 'video']) {
-    const count = extras[`input_${medium}_tokens`] ?? 0;
-    if (count > 0) usage[`cache_${medium}_read_tokens`] ??= Math.max(0, count - tokens.input);
-  }
-  return usage;
 }
 
 /** Whether each of the extras that needs a price of its own has one. */
@@ -207,31 +165,6 @@ function covers({ id }: ModelInfo, listed: ModelPrice, extras: Extras): boolean 
   const pricesImages = 'output_image_mtok' in listed || id.includes('image');
   if ('output_image_tokens' in extras && !pricesImages) return false;
   return NEEDED_PRICES.every(([unit, price]) => !(unit in extras) || price in listed);
-}
-
-/**
- * Whether a name stands for a model, or for a version of it. The catalog also matches names that
- * merely contain a listed name, such as a future `-lite` variant with other prices.
- */
-function isNamed({ id, match }: ModelInfo, name: string): boolean {
-  // The name of a fine-tuned model ends with parts that its owner has chosen.
-  if (/^ft:|\.ft-/.test(name)) return true;
-
-  const plain = name.replace(VERSION, '');
-  return [id, ...namesIn(match)].some((listed) =>
-    plain.endsWith(listed.toLowerCase().replace(VERSION, '')),
-  );
-}
-
-function namesIn(match: MatchLogic): string[] {
-  if ('or' in match) return match.or.flatMap(namesIn);
-  if ('and' in match) return match.and.flatMap(namesIn);
-  return 'regex' in match ? [] : Object.values(match);
-}
-
-function providersToSearch(name: string, provider?: string): readonly (string | undefined)[] {
-  if (provider !== undefined) return [provider];
-  return name.includes('/') ? [...DEFAULT_PROVIDERS, ROUTER] : DEFAULT_PROVIDERS;
 }
 
 type ListedPrice = NonNullable<ModelPrice[string]>;

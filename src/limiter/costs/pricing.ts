@@ -4,9 +4,8 @@
  */
 import type { CostConfig, LlmPriceConfig } from '../../config/config.ts';
 import type { Tokens, Work } from './llm/tokens.ts';
-import { inputOf } from './llm/tokens.ts';
 import type { Bill, ListedModel, ListPrices, PricesAt } from './price-catalog.ts';
-import { findListedModel } from './price-catalog.ts';
+import { findListedModel, textUnitsOf } from './price-catalog.ts';
 
 /** The refusal of a request whose model has no price. */
 interface MissingPrice {
@@ -20,6 +19,8 @@ interface MissingPrice {
 export interface Pricing {
   /** Whether a request can name a model that needs no units left. */
   readonly hasFreeModels: boolean;
+  /** The provider that the configuration names, if any. */
+  readonly provider?: LlmPriceConfig['provider'];
   /** Returns the price for the model of a request, or the refusal of a model without a price. */
   ofRequest(model: string | undefined): Price | MissingPrice;
   /**
@@ -128,15 +129,7 @@ export class Price {
 
   /** Returns the units that these tokens cost as text. */
   unitsOf(tokens: Tokens): number {
-    const { input, cacheRead, cacheWrite, cacheWriteLong = 0, output } = tokens;
-    const prices = this.#source.pricesAt(inputOf(tokens));
-    return (
-      input * prices.input +
-      cacheRead * prices.cacheRead +
-      cacheWrite * prices.cacheWrite +
-      cacheWriteLong * prices.cacheWriteLong +
-      output * prices.output
-    );
+    return textUnitsOf(tokens, this.#source.pricesAt);
   }
 
   /** Returns what some work costs. Written prices apply to all tokens, and to nothing else. */
@@ -197,15 +190,15 @@ const RESOURCE_PREFIX = /^models\//;
 /** Prices in money: from the configuration, or else from the catalog, or else the default price. */
 class ModelPricing implements Pricing {
   readonly hasFreeModels: boolean;
+  readonly provider: LlmPriceConfig['provider'];
   readonly #limit: string;
-  readonly #provider: LlmPriceConfig['provider'];
   /** The prices of the configuration, by the name of the model in lower case. */
   readonly #configured: ReadonlyMap<string, Price>;
   readonly #default: Price | undefined;
 
   constructor(limit: string, { provider, prices, defaultPrice }: LlmPriceConfig) {
     this.#limit = limit;
-    this.#provider = provider;
+    this.provider = provider;
     this.#configured = new Map(
       prices.map((each) => [
         normalized(each.model),
@@ -226,7 +219,7 @@ class ModelPricing implements Pricing {
     const answered = this.#find(model);
     if (answered?.isOwn) return answered;
     // A server of one's own may ignore the requested model, so the client must not choose by it.
-    if (this.#provider === 'none') return this.#default ?? this.#highest(tokens, requested);
+    if (this.provider === 'none') return this.#default ?? this.#highest(tokens, requested);
     return requested.isOwn ? requested : (answered ?? requested);
   }
 
@@ -244,10 +237,10 @@ class ModelPricing implements Pricing {
 
     const name = normalized(model);
     const configured = this.#configured.get(name);
-    if (configured !== undefined || this.#provider === 'none') return configured;
+    if (configured !== undefined || this.provider === 'none') return configured;
 
     // A configured price for `gpt-4o` also applies when the response names `gpt-4o-2024-08-06`.
-    const listed = findListedModel(name, this.#provider);
+    const listed = findListedModel(name, this.provider);
     return listed && (this.#configured.get(normalized(listed.id)) ?? new Price(listed));
   }
 

@@ -15,7 +15,10 @@ export function parsed(json: string | undefined): unknown {
 
 /** Returns the value at a path such as `cost_details.upstream_inference_cost`. */
 export function valueAt(root: unknown, path: string): unknown {
-  let value = root;
+  if (!isObject(root)) return undefined;
+  if (!path.includes('.')) return root[path];
+
+  let value: unknown = root;
   for (const name of path.split('.')) value = isObject(value) ? value[name] : undefined;
   return value;
 }
@@ -39,10 +42,17 @@ export function arrayAt(root: unknown, path: string): readonly unknown[] {
 }
 
 /** Returns all counts above 0 in a value, with their paths. */
-export function countsIn(value: unknown, path: string[] = []): [path: string, count: number][] {
-  if (isCount(value)) return [[path.join('.'), value]];
-  if (!isObject(value) || path.length === MAX_DEPTH) return [];
-  return Object.entries(value).flatMap(([name, member]) => countsIn(member, [...path, name]));
+export function countsIn(root: unknown): [path: string, count: number][] {
+  const counts: [path: string, count: number][] = [];
+  const search = (value: unknown, path: string, depth: number): void => {
+    if (isCount(value)) counts.push([path, value]);
+    if (!isObject(value) || depth === MAX_DEPTH) return;
+
+    const prefix = depth === 0 ? '' : `${path}.`;
+    for (const name of Object.keys(value)) search(value[name], prefix + name, depth + 1);
+  };
+  search(root, '', 0);
+  return counts;
 }
 
 /** Whether a value is an object or an array. */
