@@ -110,9 +110,10 @@ export class TokenGauge implements Gauge {
     const inReportedTier = standard.inTier(llm?.serviceTier);
     const isModelUnlisted = llm?.model !== undefined && standard === requested && standard.isListed;
     const isSubstitute = inReportedTier === undefined || isModelUnlisted;
+    const models = [this.#subject.model, llm?.model].filter((name) => name !== undefined);
     const billAt = (price: Price, counted: Tokens): CallBill => {
       if (llm !== undefined)
-        return billOf(llm.statement(counted), { pricing, price, isSubstitute });
+        return billOf(llm.statement(counted), { pricing, price, isSubstitute, models });
       return { known: 0, likely: price.unitsOf(counted), lacksPrice: false };
     };
 

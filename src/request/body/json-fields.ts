@@ -162,7 +162,8 @@ export class JsonFields {
 
   /**
    * Passes each later value at one of the wanted paths to `watcher`, including whole objects. A
-   * value inside another watched value is not passed separately.
+   * value inside another watched value is not passed separately. Strings that are longer than
+   * {@link MAX_TEXT} are passed as empty strings.
    */
   watch(path: string, watcher: Watcher): void {
     this.#watchers ??= new Map();
@@ -254,7 +255,8 @@ export class JsonFields {
     }
 
     const watched = this.#watched;
-    if (watched.json.length <= MAX_WATCHED_TEXT) watched.json += token;
+    if (watched.json.length <= MAX_WATCHED_TEXT)
+      watched.json += token.length > MAX_TEXT ? '""' : token;
     const isLast =
       depth === watched.depth ? token !== '{' : token === '}' && depth === watched.depth + 1;
     if (!isLast) return;
@@ -346,7 +348,7 @@ export class JsonFields {
     const name = this.#parse(token);
     if (this.#onObject === undefined) this.#compared++;
     if (name === undefined || this.#compared > MAX_NAMES) {
-      this.state = 'invalid';
+      this.#rejectToken();
       return;
     }
     const wanted = parent.wanted.members.get(foldedName(String(name)));
@@ -377,9 +379,17 @@ export class JsonFields {
     try {
       return JSON.parse(Buffer.from(token, 'latin1').toString());
     } catch {
-      this.state = 'invalid';
+      this.#rejectToken();
       return undefined;
     }
+  }
+
+  /**
+   * A token that cannot be read makes a request invalid. In a response, it is skipped, because a
+   * client could hide the usage behind a token that the response repeats from the request.
+   */
+  #rejectToken(): void {
+    if (this.#onObject === undefined) this.state = 'invalid';
   }
 }
 

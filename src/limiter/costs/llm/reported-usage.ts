@@ -3,7 +3,7 @@ import { fieldValue } from '../../../base/network/flat-fields.ts';
 import type { JsonFields } from '../../../request/body/json-fields.ts';
 import { amountAt } from '../response-fields.ts';
 import type { UsageForm } from './response-forms.ts';
-import { USAGE_FORMS } from './response-forms.ts';
+import { isEchoed, USAGE_FORMS } from './response-forms.ts';
 import type { Tokens } from './tokens.ts';
 import { countAt } from './usage-object.ts';
 
@@ -13,19 +13,27 @@ const MAX_RESULTS = 10_000;
 /** The number in each field of a form, by the field's name. */
 type Counts = Map<string, number>;
 
-/** The fields of each form that is in the body, with their paths. */
+const HEADER_FORMS = USAGE_FORMS.filter(({ isInHeader }) => isInHeader);
+
+/** The fields of a form in one of its parents, or at the top of the body. */
+interface Location {
+  readonly parent: string | undefined;
+  readonly fields: readonly { readonly name: string; readonly path: string }[];
+}
+
+/** Each form that is in the body, with the places where it can be. */
 const BODY_FORMS = USAGE_FORMS.filter(({ isInHeader }) => !isInHeader).map((form) => {
-  const prefixes = form.parents?.map((parent) => `${parent}.`) ?? [''];
-  const fields = prefixes.flatMap((prefix) =>
-    namesOf(form).map((name) => ({ name, path: prefix + name })),
-  );
-  return { form, fields };
+  const locations = (form.parents ?? [undefined]).map((parent): Location => {
+    const prefix = parent === undefined ? '' : `${parent}.`;
+    return { parent, fields: namesOf(form).map((name) => ({ name, path: prefix + name })) };
+  });
+  return { form, locations };
 });
 
 /** The fields that {@link ReportedUsage} reads of a body. */
-export const USAGE_PATHS = BODY_FORMS.flatMap(({ form, fields }) => [
+export const USAGE_PATHS = BODY_FORMS.flatMap(({ form, locations }) => [
   ...(form.parents ?? []),
-  ...fields.map(({ path }) => path),
+  ...locations.flatMap(({ fields }) => fields.map(({ path }) => path)),
   ...(form.resultNumber === undefined ? [] : [form.resultNumber]),
   ...(form.inputCorrection === undefined ? [] : ['type']),
 ]);
@@ -41,7 +49,7 @@ export class ReportedUsage {
 
   /** Reads the header of the response, which has alternating names and values. */
   readHeader(header: readonly string[]): void {
-    for (const form of USAGE_FORMS.filter(({ isInHeader }) => isInHeader)) {
+    for (const form of HEADER_FORMS) {
       for (const name of namesOf(form)) {
         const text = fieldValue(header, name) ?? '';
         if (/^\d{1,9}$/.test(text)) keepLargest(this.#countsOf(form, 0), name, Number(text));
@@ -52,17 +60,8 @@ export class ReportedUsage {
   /** Reads the body or one of its events, and returns whether it has any number of tokens. */
   readObject(json: JsonFields): boolean {
     let hasUsage = false;
-    for (const { form, fields } of BODY_FORMS) {
-      if (form.parents?.every((parent) => json.field(parent).names === 0)) continue;
-
-      let reported: Counts | undefined;
-      for (const { name, path } of fields) {
-        const count = amountAt(json, path);
-        if (count === undefined) continue;
-
-        reported ??= new Map();
-        keepLargest(reported, name, count);
-      }
+    for (const { form, locations } of BODY_FORMS) {
+      const reported = countsAt(json, locations);
       if (reported === undefined) continue;
 
       this.#merge(form, reported, json);
@@ -128,6 +127,24 @@ export class ReportedUsage {
 /** Returns the tokens in a part of a usage, such as the usage of a tool. */
 export function tokensIn(usage: unknown, form: UsageForm): Tokens {
   return tokensOf(form, new Map(namesOf(form).map((name) => [name, countAt(usage, name)])));
+}
+
+/** Returns the counts that the provider has written at the locations, if there are any. */
+function countsAt(json: JsonFields, locations: readonly Location[]): Counts | undefined {
+  let counts: Counts | undefined;
+  for (const { parent, fields } of locations) {
+    if (parent !== undefined && (json.field(parent).names === 0 || isEchoed(json, parent)))
+      continue;
+
+    for (const { name, path } of fields) {
+      const count = amountAt(json, path);
+      if (count === undefined) continue;
+
+      counts ??= new Map();
+      keepLargest(counts, name, count);
+    }
+  }
+  return counts;
 }
 
 function keepLargest(counts: Counts, name: string, count: number): void {

@@ -8,9 +8,11 @@
 import type { JsonFields } from '../../../request/body/json-fields.ts';
 import { workOfIterations } from './iterations.ts';
 import { surchargeOf } from './price-options.ts';
+import type { ReportedBill } from './reported-bill.ts';
+import { billIn } from './reported-bill.ts';
 import { tokensIn } from './reported-usage.ts';
 import type { UsageForm } from './response-forms.ts';
-import { IMAGES_EXTRACTOR, MESSAGES_FORM, USAGE_FORMS } from './response-forms.ts';
+import { IMAGES_EXTRACTOR, isEchoed, MESSAGES_FORM, USAGE_FORMS } from './response-forms.ts';
 import type { Extras, Tokens, Work } from './tokens.ts';
 import { NO_TOKENS } from './tokens.ts';
 import { arrayAt, countAt, countsIn, isObject, parsed, stringAt, valueAt } from './usage-object.ts';
@@ -24,7 +26,8 @@ const USAGES = [...new Set(USAGE_FORMS.flatMap(({ parents = [] }) => parents))].
 );
 const TOOL_USAGES = inResponse('tool_usage');
 const OUTPUT_TYPES = inResponse('output.type');
-const IMAGE_MODELS = inResponse('tools.model');
+/** The tools of the request, as the response repeats them. */
+const TOOLS = inResponse('tools');
 const REFUSALS = ['content.trigger.category', 'content_block.trigger.category'];
 const SEARCH_QUERIES = 'candidates.groundingMetadata.webSearchQueries';
 
@@ -33,7 +36,7 @@ export const WORK_PATHS = [
   ...USAGES,
   ...TOOL_USAGES,
   ...OUTPUT_TYPES,
-  ...IMAGE_MODELS,
+  ...TOOLS,
   ...REFUSALS,
   SEARCH_QUERIES,
 ];
@@ -69,8 +72,8 @@ const PAID_ITEM = /^"(web_search|file_search|code_interpreter|image_generation)_
 /** The default model of OpenAI's image tool, and the tokens of a square image of high quality. */
 const ASSUMED_IMAGE = { model: 'gpt-image-1', tokens: 4_160 };
 
-/** xAI reports its bill in ticks. */
-const TICKS_PER_DOLLAR = 1e10;
+/** Bounds the memory and the searches for prices. A request needs only one image tool. */
+const MAX_IMAGE_MODELS = 8;
 /** Bounds the memory for one response. Anthropic tries only a few fallbacks. */
 const MAX_REFUSALS = 100;
 
@@ -79,8 +82,7 @@ export interface Statement {
   readonly work: readonly Work[];
   /** The factor by which the list prices of tokens are probably too low, or 1. */
   readonly surcharge: number;
-  /** The provider's own bill for the whole call, in US dollars. */
-  readonly dollars: number | undefined;
+  readonly bill: ReportedBill | undefined;
   /** Whether the usage was too long to read, so that work may be missing. */
   readonly isIncomplete: boolean;
 }
@@ -91,7 +93,10 @@ export class ReportedWork {
   #firstUsage: string | undefined = undefined;
   #lastUsage: string | undefined = undefined;
   #toolUsage: string | undefined = undefined;
-  #imageModel: string | undefined = undefined;
+  /** The usages of the current object, by their path. Only its end shows who has written them. */
+  readonly #newUsages = new Map<string, string | undefined>();
+  /** The model of each image tool. It is undefined for a tool without a known model. */
+  readonly #imageModels = new Set<string | undefined>();
   #isIncomplete = false;
   #searchQueries = 0;
   readonly #refusals: unknown[] = [];
@@ -100,7 +105,8 @@ export class ReportedWork {
 
   /** Begins to watch `json`, which must want the {@link WORK_PATHS}. */
   constructor(json: JsonFields) {
-    for (const path of USAGES) json.watch(path, (usage) => this.#keepUsage(path, usage));
+    for (const path of USAGES) json.watch(path, (usage) => this.#newUsages.set(path, usage));
+    for (const path of TOOLS) json.watch(path, (tool) => this.#keepImageModel(tool));
     for (const path of OUTPUT_TYPES) json.watch(path, (type) => this.#countItem(type));
     for (const path of REFUSALS) json.watch(path, (category) => this.#keepRefusal(category));
     for (const path of TOOL_USAGES) {
@@ -113,10 +119,12 @@ export class ReportedWork {
   /** Reads the body or one of its events. */
   readObject(json: JsonFields): void {
     this.#searchQueries = Math.max(this.#searchQueries, json.field(SEARCH_QUERIES).values);
-    for (const path of IMAGE_MODELS) {
-      const { value } = json.field(path);
-      if (typeof value === 'string') this.#imageModel = value;
+    if (this.#newUsages.size === 0) return;
+
+    for (const [path, usage] of this.#newUsages) {
+      if (!isEchoed(json, path)) this.#keepUsage(path, usage);
     }
+    this.#newUsages.clear();
   }
 
   /** The last usage that has any count, in whichever form. */
@@ -138,17 +146,31 @@ export class ReportedWork {
     const surcharge = surchargeOf(
       (field, value) => (stringAt(usage, field) ?? stringAt(opening, field)) === value,
     );
-    return { work, surcharge, dollars: dollarsIn(usage), isIncomplete: this.#isIncomplete };
+    return { work, surcharge, bill: billIn(usage), isIncomplete: this.#isIncomplete };
   }
 
   #keepUsage(path: string, usage: string | undefined): void {
     if (usage === undefined) this.#isIncomplete = true;
-    if (usage === undefined || !/":[1-9]/.test(usage)) return;
+    if (!usage?.startsWith('{') || !/":[1-9]/.test(usage)) return;
     // Without streaming, Groq has only statistics about its hardware at this path.
     if (path.startsWith('x_groq') && this.#lastUsage !== undefined) return;
 
     this.#firstUsage ??= usage;
     this.#lastUsage = usage;
+  }
+
+  /** The client has written the tool, so only what the provider would read of it counts. */
+  #keepImageModel(json: string | undefined): void {
+    // A tool that is too long to read may be an image tool.
+    if (json === undefined) this.#imageModels.add(undefined);
+    if (!json?.includes('"image_generation"')) return;
+
+    const tool = parsed(json);
+    if (stringAt(tool, 'type') !== 'image_generation') return;
+
+    const model = stringAt(tool, 'model');
+    const isKept = model?.includes('image') && this.#imageModels.size < MAX_IMAGE_MODELS;
+    this.#imageModels.add(isKept ? model : undefined);
   }
 
   #countItem(type = ''): void {
@@ -197,16 +219,17 @@ export class ReportedWork {
   /** Returns the work of OpenAI's image tool, and the searches that no usage has counted. */
   #workOfTools(tools: unknown, extras: Extras): Work[] {
     const work: Work[] = [];
-    const model = this.#imageModel ?? ASSUMED_IMAGE.model;
+    const { model } = ASSUMED_IMAGE;
+    const candidates = [...this.#imageModels];
     const usage = valueAt(tools, 'image_gen');
     const images = this.#itemsOf('image_generation');
     if (isObject(usage) && countsIn(usage).length > 0) {
       const source = { usage, extractors: [IMAGES_EXTRACTOR] };
       const tokens = tokensIn(usage, MESSAGES_FORM);
-      work.push({ model, tokens, source, isAssumed: this.#imageModel === undefined });
+      work.push({ model, candidates, tokens, source });
     } else if (images > 0) {
       const tokens = { ...NO_TOKENS, output: images * ASSUMED_IMAGE.tokens };
-      work.push({ model, tokens, isAssumed: true });
+      work.push({ model, candidates, tokens, isAssumed: true });
     }
 
     // An item can also stand for opening a page, which is free.
@@ -226,26 +249,4 @@ function otherToolsIn(usage: unknown, tools: unknown): number {
   );
   const inTools = countsIn(tools).filter(([path]) => !/^(?:image_gen|web_search)\./.test(path));
   return inUsage.length + inTools.length;
-}
-
-/** Returns the bill of OpenRouter, Perplexity or xAI. Elsewhere, a `cost` has an unknown unit. */
-function dollarsIn(usage: unknown): number | undefined {
-  const amount = (path: string): number | undefined => {
-    const value = valueAt(usage, path);
-    return typeof value === 'number' && value >= 0 && value <= Number.MAX_SAFE_INTEGER
-      ? value
-      : undefined;
-  };
-
-  const isOwnKey = valueAt(usage, 'is_byok');
-  if (isOwnKey === false) return amount('cost');
-  if (isOwnKey === true) {
-    // With the user's own key for the model's provider, `cost` is only OpenRouter's fee.
-    const upstream = amount('cost_details.upstream_inference_cost');
-    return upstream === undefined ? undefined : upstream + (amount('cost') ?? 0);
-  }
-  const ticks = amount('cost_in_usd_ticks');
-  if (ticks !== undefined) return ticks / TICKS_PER_DOLLAR;
-  const currency = stringAt(usage, 'cost.currency') ?? 'USD';
-  return currency === 'USD' ? amount('cost.total_cost') : undefined;
 }

@@ -4,7 +4,11 @@
  *
  * The table has the counts that every limit needs, also while a stream runs and without the price
  * catalog. The catalog extracts the details that only list prices depend on, such as sound.
+ *
+ * Responses repeat fields of their request, such as `metadata`, `tools`, `instructions` and `text`.
+ * The client chooses their content, so a path in such a field needs a guard like {@link isEchoed}.
  */
+import type { JsonFields } from '../../../request/body/json-fields.ts';
 import type { Extractor } from './tokens.ts';
 
 /** Where a response reports its tokens. */
@@ -59,6 +63,9 @@ const CHAT_TEXT = [
 
 /** The usage in the first event of Anthropic's streams. It does not have the output yet. */
 export const OPENING_USAGE = 'message.usage';
+
+/** The running usage in the events of Gemini's Interactions API. */
+const STEP_USAGE = 'metadata.total_usage';
 
 /** Finds the text and the images in the usage of OpenAI's image models. */
 export const IMAGES_EXTRACTOR: Extractor = ['openai', 'images'];
@@ -150,7 +157,7 @@ const PROVIDERS: Readonly<Record<string, Provider>> = {
       },
       // The Interactions API.
       {
-        parents: ['usage', 'interaction.usage', 'metadata.total_usage'],
+        parents: ['usage', 'interaction.usage', STEP_USAGE],
         input: ['total_input_tokens', 'total_tool_use_tokens'],
         output: ['total_output_tokens', 'total_thought_tokens'],
         total: 'total_tokens',
@@ -231,3 +238,12 @@ export const LAST_EVENTS = ALL.flatMap(({ lastEvents = {} }) => Object.entries(l
 
 /** The types of events whose `delta` is sound in Base64, not text. */
 export const AUDIO_EVENTS = ['response.audio.delta', 'response.output_audio.delta'];
+
+/**
+ * Whether the client may have written the usage at a path of the current object. Only Gemini's
+ * events, which have an `event_type`, have `metadata` of the provider. Other APIs repeat the
+ * `metadata` of the request.
+ */
+export function isEchoed(json: JsonFields, usagePath: string): boolean {
+  return usagePath === STEP_USAGE && json.field('event_type').names === 0;
+}

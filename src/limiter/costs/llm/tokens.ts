@@ -28,6 +28,11 @@ export type Extractor = readonly [provider: string, flavor: string];
 export interface Work {
   /** It is undefined for the model that the response names, or else the request. */
   readonly model?: string | undefined;
+  /**
+   * The models that the client has offered instead of `model`, of which the most expensive one is
+   * charged. An entry that is undefined or has no price stands for `model`.
+   */
+  readonly candidates?: readonly (string | undefined)[];
   readonly tokens: Tokens;
   readonly extras?: Extras;
   /** The usage as the response has it, and the extractors that can find more extras in it. */

@@ -19,6 +19,8 @@ const COSTS = {
   list: 'llm-price',
   own: { 'llm-price': { prices: PRICES } },
   none: { 'llm-price': { prices: PRICES, provider: 'none' } },
+  openai: { 'llm-price': { provider: 'openai' } },
+  perplexity: { 'llm-price': { provider: 'perplexity' } },
   tokens: 'llm-tokens',
 };
 
@@ -104,6 +106,21 @@ const IMAGE_TOOL = {
 const SEARCH = { type: 'web_search_call' };
 const QUERIES = { groundingMetadata: { webSearchQueries: ['a', 'b'] } };
 const ROUTED = { ...CHAT, server_tool_use_details: { web_search_requests: 2 } };
+const MINI_IMAGES = { type: 'image_generation', model: 'gpt-image-1-mini' };
+
+/** Returns a call that has generated an image, and whose response repeats these tools. */
+const withImage = (...tools: object[]): Call => withTools({ ...IMAGE_TOOL, tools });
+
+/** Returns a call with a reported bill. At the list price of GPT-4o, its tokens cost 3,500. */
+function billed(bill: object, model = 'openai/gpt-4o'): Call {
+  return { model, answer: { model, usage: { ...CHAT, ...bill } } };
+}
+
+/** Returns a call for which OpenRouter bills 20,000, and whose response repeats `metadata`. */
+function withMetadata(metadata: object): Call {
+  const usage = { ...counts(1_000, 100), cost: 0.02, is_byok: false };
+  return { model: 'openai/gpt-4o', answer: { usage, metadata } };
+}
 
 const BILLS: Record<string, [Call, Bill]> = {
   'an advisor': [{ model: HAIKU, answer: { usage: advised(OPUS) } }, [55_900, 0, 0]],
@@ -227,6 +244,46 @@ const BILLS: Record<string, [Call, Bill]> = {
     withTools({ ...IMAGE_TOOL, tool_usage: undefined }),
     [450, 166_400, 1],
   ],
+  'a cheap image model': [withImage(MINI_IMAGES), [450 + 8_700, 0, 0]],
+  'a cheap image model with a large mask': [
+    withImage({ input_image_mask: { image_url: 'A'.repeat(70_000) }, ...MINI_IMAGES }),
+    [450 + 8_700, 0, 0],
+  ],
+  'a cheap image model in another tool': [
+    withImage({ ...MINI_IMAGES, type: 'function', name: 'image_generation' }, ...IMAGE_TOOL.tools),
+    [450 + 42_500, 0, 0],
+  ],
+  'a cheap image model in another spelling': [
+    withImage({ type: 'image_generation', Model: MINI_IMAGES.model }),
+    [450, 42_500, 1],
+  ],
+  'two image models': [withImage(MINI_IMAGES, ...IMAGE_TOOL.tools), [450, 42_500, 1]],
+  'a cheap image model beside the default': [
+    withImage(MINI_IMAGES, { type: 'image_generation' }),
+    [450, 42_500, 1],
+  ],
+  'a cheap image model beside a tool that is too long to read': [
+    withImage(MINI_IMAGES, { ...IMAGE_TOOL.tools[0], padding: Array(40_000).fill(1) }),
+    [450, 42_500, 1],
+  ],
+  'an image model after many cheap ones': [
+    withImage(
+      ...Array.from({ length: 20 }, (_, i) => ({
+        ...MINI_IMAGES,
+        model: MINI_IMAGES.model + ' '.repeat(i),
+      })),
+      ...IMAGE_TOOL.tools,
+    ),
+    [450, 42_500, 1],
+  ],
+  'a text model in the image tool': [
+    withImage({ type: 'image_generation', model: 'gpt-5-nano' }),
+    [450, 42_500, 1],
+  ],
+  'an image model without a price': [
+    withImage({ type: 'image_generation', model: 'my-image' }),
+    [450, 42_500, 1],
+  ],
   'an edited image': [{ model: 'gpt-image-1', answer: { usage: IMAGE } }, [42_500, 0, 0]],
 
   'the bill of OpenRouter': [
@@ -259,6 +316,69 @@ const BILLS: Record<string, [Call, Bill]> = {
     { model: 'perplexity/sonar', answer: { usage: { ...CHAT, cost: { total_cost: 0.009 } } } },
     [9_000, 0, 0],
   ],
+  'the bill of Perplexity as the provider': [
+    { ...billed({ cost: { total_cost: 0.009 } }, 'sonar'), limit: 'perplexity' },
+    [9_000, 0, 0],
+  ],
+  'a discount': [billed({ cost: 0.000_7, is_byok: false }), [700, 0, 0]],
+  'a cache price that the catalog lacks': [
+    billed({
+      prompt_tokens: 100_000,
+      prompt_tokens_details: { cached_tokens: 100_000 },
+      cost: 0.006,
+      is_byok: false,
+    }),
+    [6_000, 0, 0],
+  ],
+  'a low bill for an unlisted model': [
+    { ...billed({ cost: 0.000_01, is_byok: false }, 'maker/small'), model: 'openai/gpt-4o' },
+    [10, 0, 0],
+  ],
+  'a bill of 0 for a paid model': [billed({ cost: 0, is_byok: false }), [0, 3_500, 1]],
+  'a bill of 0 from xAI': [billed({ cost_in_usd_ticks: 0 }, 'grok-4'), [0, 4_500, 1]],
+  'a bill far below the list price': [billed({ cost: { total_cost: 0.000_1 } }), [100, 3_400, 1]],
+  "a bill without the cost of the user's key": [
+    billed({ cost: 0.001, is_byok: true, cost_details: { upstream_inference_cost: 0 } }),
+    [3_500, 0, 0],
+  ],
+  'a bill for a model that its provider does not have': [
+    billed({ cost: 0.001, is_byok: false }, 'gpt-4o'),
+    [3_500, 0, 0],
+  ],
+  'a bill of another provider than the configured one': [
+    { ...billed({ cost: 0.001, is_byok: false }), model: 'gpt-4o', limit: 'openai' },
+    [3_500, 0, 1],
+  ],
+  'a high bill of another provider': [billed({ cost_in_usd_ticks: 1e10 }, 'gpt-4o'), [3_500, 0, 1]],
+
+  'a bill in echoed metadata': [
+    withMetadata({ total_usage: { is_byok: false, cost: 0.001, x: 1 } }),
+    [20_000, 0, 0],
+  ],
+  'a string in echoed metadata': [withMetadata({ total_usage: '":1' }), [20_000, 0, 0]],
+  'a long name in echoed metadata': [withMetadata({ ['a'.repeat(2_000)]: '' }), [20_000, 0, 0]],
+  'a long name in an echoed tool': [
+    withTools({ tools: [{ ['a'.repeat(2_000)]: 1 }] }),
+    [450, 0, 0],
+  ],
+  'the running usage of an interaction': [
+    {
+      model: 'gemini-2.5-flash',
+      answer: [
+        {
+          metadata: {
+            total_usage: {
+              ...INTERACTION,
+              grounding_tool_count: [{ type: 'google_search', count: 1 }],
+            },
+          },
+          event_type: 'step.delta',
+        },
+      ],
+    },
+    [3_070 + 35_000, 0, 0],
+  ],
+
   'a transcription': [
     {
       model: 'gpt-4o-transcribe',
@@ -397,9 +517,8 @@ describe('the bill of an LLM call', { concurrency: true }, () => {
 
   const bodyOf = ({ model, fields }: Call): string => JSON.stringify({ model, ...fields });
 
-  async function billOf(call: Call): Promise<Bill> {
+  async function send(call: Call, key: string): Promise<void> {
     const { limit = 'list' } = call;
-    const key = `key-${calls.size}`;
     calls.set(key, call);
     const sent = request({
       port: app.port,
@@ -410,6 +529,11 @@ describe('the bill of an LLM call', { concurrency: true }, () => {
     });
     if (call.isCut) await sent.catch(() => undefined);
     else assert.equal((await sent).status, 200);
+  }
+
+  async function billOf(call: Call, key = `key-${calls.size}`): Promise<Bill> {
+    const { limit = 'list' } = call;
+    await send(call, key);
 
     const row = await eventually('the call is listed', async () => {
       const reply = await request({ port: app.adminPort, path: `/v1/limits/${limit}/usage` });
@@ -422,6 +546,13 @@ describe('the bill of an LLM call', { concurrency: true }, () => {
   for (const [name, [call, bill]] of Object.entries(BILLS)) {
     it(name, async () => assert.deepEqual(await billOf(call), bill));
   }
+
+  it('a free model of OpenRouter', async () => {
+    const free = billed({ cost: 0, is_byok: false }, 'deepseek/deepseek-r1:free');
+    await send({ ...free, model: 'openai/gpt-4o' }, 'free');
+    // A key is only listed once it has been charged.
+    assert.deepEqual(await billOf(billed({}), 'free'), [3_500, 0, 0]);
+  });
 
   for (const [name, [call, output]] of Object.entries(CUT_OFF)) {
     it(`cut off: ${name}`, async () => {

@@ -44,6 +44,7 @@ const GEMINI_LAST = {
   },
 };
 const LLAMA = { tokens_evaluated: 24, tokens_predicted: 8 };
+const ECHOED = { total_usage: { total_input_tokens: 1, total_output_tokens: 0 } };
 const TIMINGS = { cache_n: 20, prompt_n: 4, predicted_n: 8 };
 
 /** Returns a stream of Anthropic's API that announces 1,000 input tokens, and ends with `usage`. */
@@ -145,6 +146,13 @@ const FORMS: [name: string, body: string, expected: Tokens | undefined][] = [
   ['llama.cpp with two forms', json({ usage: CHAT, timings: TIMINGS }), tokens(24, 8)],
   ['llama.cpp with only timings', events({ timings: TIMINGS }), tokens(4, 8, 20)],
   ['seconds of audio', json({ usage: { type: 'duration', seconds: 5 } }), undefined],
+  ['usage in echoed metadata', json({ usage: null, metadata: ECHOED }), undefined],
+  ['echoed metadata beside a later form', json({ ...LLAMA, metadata: ECHOED }), tokens(24, 8)],
+  [
+    'NaN in echoed metadata',
+    `{"metadata":{"total_usage":NaN},"usage":${json(CHAT)}}`,
+    tokens(24, 8),
+  ],
   ['usage in a text', json({ error: { message: json({ usage: CHAT }) } }), undefined],
   ['usage in tool arguments', json({ content: [{ input: { usage: CHAT } }] }), undefined],
 ];
