@@ -18,7 +18,7 @@ import { runGuarded } from '../http/guard.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { concatInSteps } from '../http/read-buffer.ts';
-import { isKnownLlmCall } from '../limiter/costs/llm/llm-request.ts';
+import { isEditableLlmCall } from '../limiter/costs/llm/endpoint.ts';
 import type { RequestDecision } from '../limiter/deciding/request-decision.ts';
 import type { BodyClaim, BodyMemory } from '../overload/body-memory.ts';
 import { CLAIM_STEP_BYTES } from '../overload/body-memory.ts';
@@ -290,7 +290,8 @@ export class AwaitedBody implements BodyReader {
     const isEmpty = content.length === 0;
     try {
       // Prompts contain URLs with any parameters, and LLM APIs do not read their JSON as a form.
-      const hasPrompt = parsing.needed.keyAndConditionPaths.length > 0 && isKnownLlmCall(request);
+      const hasPrompt =
+        parsing.needed.keyAndConditionPaths.length > 0 && isEditableLlmCall(request);
       const needed = hasPrompt ? { ...parsing.needed, keyAndConditionPaths: [] } : parsing.needed;
       request.setBody(isEmpty ? undefined : yield* readFields(parsing.format, content, needed));
     } catch (error) {

@@ -5,8 +5,9 @@ import type { CredentialNames } from '../../http/credential-names.ts';
 import type { NeededBody } from '../../request/body/request-fields.ts';
 import type { ConditionSubject } from '../conditions/condition.ts';
 import { mayHold } from '../costs/hold-counter.ts';
+import { costMayDependOnBody, isJsonLlmCall } from '../costs/llm/endpoint.ts';
 import { LLM_REQUEST_PATHS } from '../costs/llm/llm-request.ts';
-import { hasPricedBody, takesOnlyJson } from '../costs/llm/unread-body.ts';
+import { UNSEEN_COSTS } from '../costs/llm/unseen-costs.ts';
 import type { MeteringContext } from '../costs/metering.ts';
 import type { DemandContext } from '../demands/request-demands.ts';
 import type { EvaluationContext, RouteContext } from '../evaluation.ts';
@@ -125,14 +126,15 @@ export function neededBodyOf(
   const keyAndConditionPaths = limits.flatMap(bodyPathsOf);
   const countsTokens = limits.some(({ cost }) => cost.llmTokens !== undefined);
   // Ollama and llama.cpp ignore Content-Type. If the body is required, a wrong type is refused.
-  const isAlwaysJson = countsTokens && !isRequired ? takesOnlyJson : undefined;
-  const isLlmCall = countsTokens && !limits.some(readsKeyOrCost) ? hasPricedBody : undefined;
+  const isAlwaysJson = countsTokens && !isRequired ? isJsonLlmCall : undefined;
+  const isLlmCall = countsTokens && !limits.some(readsKeyOrCost) ? costMayDependOnBody : undefined;
   return {
     isRequired,
     paths: [...paths],
     keyAndConditionPaths,
     conditionPaths: limits.flatMap(({ condition }) => condition?.bodyPaths ?? []),
     needsFiles: countsTokens,
+    signs: countsTokens ? UNSEEN_COSTS : undefined,
     isAlwaysJson,
     isLlmCall,
   };

@@ -29,10 +29,12 @@ import { chargesStatus } from './charge.ts';
 import type { Gauge } from './gauge.ts';
 import { hasHolds } from './hold-counter.ts';
 import { LimitMemory } from './limit-memory.ts';
+import { endpointOf } from './llm/endpoint.ts';
 import { LlmRequest, usesTokens } from './llm/llm-request.ts';
 import { ObservedResponse } from './observed-response.ts';
 import { OpenCost } from './open-cost.ts';
 import { leastOutputOf } from './overdraft.ts';
+import { ReportedOnlyGauge } from './reported-only-gauge.ts';
 import { holdSizeOf, reservationOf } from './reservation.ts';
 import { TokenGauge } from './token-gauge.ts';
 
@@ -83,11 +85,10 @@ export class Metering implements Meter, Charges {
     requestUnits: number,
   ): Demand | InvalidRequest | undefined {
     const unread = this.estimateUnread(limit, plan, rates, key);
-    if (unread === undefined) return undefined;
+    if (unread === undefined) return this.#estimateFreeCall(limit, plan, rates, key);
 
     const gauge = this.#gaugeOf(unread, requestUnits);
-    // A job that `allowUnmetered` lets pass needs no price. Most jobs name no model.
-    if ('kind' in gauge) return this.#call?.startsJob ? unread : gauge;
+    if ('kind' in gauge) return this.#call?.needsPrice === false ? unread : gauge;
 
     const reservation = reservationOf(limit, gauge, smallestCapacity(rates));
     if ('kind' in reservation) return reservation;
@@ -110,7 +111,29 @@ export class Metering implements Meter, Charges {
     key: string,
   ): Demand | undefined {
     if (countsLlmCalls(limit) && !usesTokens(this.#request)) return undefined;
+    return this.#demandWithoutCost(limit, plan, rates, key);
+  }
 
+  /** Returns a demand that needs no unit left, if the tokens that a free call reports count. */
+  #estimateFreeCall(
+    limit: Limit,
+    plan: Plan,
+    rates: readonly PlannedRate[],
+    key: string,
+  ): Demand | undefined {
+    const request = this.#request;
+    if (request.method !== 'POST' || !endpointOf(request).chargesReportedTokens) return undefined;
+
+    const demand = this.#demandWithoutCost(limit, plan, rates, key);
+    const gauge = this.#gaugeOf(demand, 0);
+    // Most free calls name no model, or a model without a price.
+    if ('kind' in gauge) return undefined;
+
+    this.#gauges.set(limit, new ReportedOnlyGauge(gauge));
+    return { ...demand, needs: 0, isReservation: limit.reserve !== 0 };
+  }
+
+  #demandWithoutCost(limit: Limit, plan: Plan, rates: readonly PlannedRate[], key: string): Demand {
     const keyId = limit.key.idOf(key);
     const memory = this.#memoryOf(limit);
     const reservedByOthers = (): number => memory.heldBy(keyId);
@@ -292,7 +315,7 @@ function modelOf(call: LlmRequest, { isMoney }: Limit): string | undefined {
   try {
     return call.model;
   } catch (error) {
-    if ((isMoney && !call.startsJob) || !(error instanceof AmbiguousField)) throw error;
+    if ((isMoney && call.needsPrice) || !(error instanceof AmbiguousField)) throw error;
     return undefined;
   }
 }

@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
+import type { JsonSigns } from './json-signs.ts';
 
 /** Longer texts are not kept, unless a condition reads them. */
 export const MAX_TEXT = 1_024;
@@ -106,6 +107,7 @@ type Watcher = (json: string | undefined) => void;
 interface Container {
   readonly end: '}' | ']';
   readonly place: Place | undefined;
+  readonly signs: JsonSigns | undefined;
 }
 
 /**
@@ -128,6 +130,10 @@ export class JsonFields {
   readonly #open: Container[] = [];
   /** Where the next value belongs. It is undefined if no wanted field lies there. */
   #place: Place | undefined;
+  /** The signs that the next value can be or contain. */
+  #signs: JsonSigns | undefined = undefined;
+  /** Whether the text has one of the signs that {@link lookFor} has received. */
+  hasSign = false;
   /** The number of names that were compared with the wanted ones. */
   #compared = 0;
   /** The incomplete token at the end. */
@@ -150,6 +156,11 @@ export class JsonFields {
     this.#onObject = onObject;
     this.#root = emptyPlace(paths.root);
     this.#place = this.#root;
+  }
+
+  /** Makes the reader set {@link hasSign} if it finds a sign. Call it before the first write. */
+  lookFor(signs: JsonSigns): void {
+    this.#signs = signs;
   }
 
   /** Returns the collection to which later writes add all values at one of the wanted paths. */
@@ -239,7 +250,7 @@ export class JsonFields {
     if (token === parent?.end) this.#close();
     else if (this.state === 'start') this.#readStart(token);
     else if (this.state === 'separator') this.#readSeparator(token, parent);
-    else if (this.state === 'name') this.#readName(token, parent?.place);
+    else if (this.state === 'name') this.#readName(token, parent?.place, parent?.signs);
     else if (this.state === 'value') this.#readValue(token);
     else this.state = 'invalid';
   }
@@ -275,12 +286,15 @@ export class JsonFields {
     if (token === ',') {
       this.state = parent?.end === '}' ? 'name' : 'value';
       this.#place = parent?.place;
+      this.#signs = parent?.signs;
     } else {
       this.state = token === ':' ? 'value' : 'invalid';
     }
   }
 
   #readValue(token: string): void {
+    if (this.#signs?.matches(token)) this.hasSign = true;
+
     if (token === '{') {
       this.#found(undefined);
       this.#place?.collected?.add(undefined);
@@ -319,7 +333,7 @@ export class JsonFields {
 
   /** Opens an object or an array, in which `expected` comes first. */
   #enter(end: Container['end'], expected: 'name' | 'value'): void {
-    this.#open.push({ end, place: this.#place });
+    this.#open.push({ end, place: this.#place, signs: this.#signs });
     const maxDepth = this.#onObject === undefined ? MAX_DEPTH : MAX_RESPONSE_DEPTH;
     this.state = this.#open.length > maxDepth ? 'invalid' : expected;
   }
@@ -340,8 +354,9 @@ export class JsonFields {
   }
 
   /** Reads the name of a member. Without a `parent`, no member of this object is wanted. */
-  #readName(token: string, parent: Place | undefined): void {
+  #readName(token: string, parent: Place | undefined, signs: JsonSigns | undefined): void {
     this.state = token.startsWith('"') ? 'separator' : 'invalid';
+    this.#signs = signs?.inMember(token);
     this.#place = undefined;
     if (parent === undefined || parent.wanted.members.size === 0) return;
 

@@ -17,6 +17,7 @@ import { compressionOf } from './compressed-body.ts';
 import { findFiles } from './embedded-files.ts';
 import { FormFields, findValuesAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields, JsonPaths } from './json-fields.ts';
+import type { JsonSigns } from './json-signs.ts';
 import type { Boundary } from './multipart-fields.ts';
 import { readMultipart } from './multipart-fields.ts';
 
@@ -43,6 +44,8 @@ export interface NeededBody {
   readonly conditionPaths?: readonly string[];
   /** Whether limits need to know the files that the body embeds. */
   readonly needsFiles?: boolean;
+  /** The values whose presence in JSON limits need to know. */
+  readonly signs?: JsonSigns | undefined;
   /** Whether servers read the body of a request as JSON, whatever its Content-Type says. */
   readonly isAlwaysJson?: ((request: LimitedRequest) => boolean) | undefined;
   /** Whether a request is read as an LLM call, which may have {@link MAX_LLM_BODY_BYTES}. */
@@ -57,10 +60,12 @@ const BOUNDARY = /; *boundary=("?)([\w'()+./:=?-]{1,256})\1/.source;
 const MULTIPART_TYPE = new RegExp(`^multipart/form-data${CHARSET}${BOUNDARY}${CHARSET}$`, 'i');
 /** Some servers search Content-Type for these words, and would find them in a boundary. */
 const MISLEADING_WORD = /boundary=|urlencoded|\/json/i;
+/** The first byte of a form. No parser reads a JSON object from a body that begins like this. */
+const FORM_START = /[\w%-]/;
 
 /** The kinds of bodies whose fields limits can read. */
 export type BodyFormat =
-  | { readonly kind: 'json'; readonly compression?: Compression }
+  | { readonly kind: 'json'; readonly compression?: Compression; readonly declared?: BodyFormat }
   | { readonly kind: 'url-encoded' }
   | { readonly kind: 'multipart'; readonly boundary: Boundary };
 
@@ -68,7 +73,8 @@ export type BodyFormat =
  * Returns the format of a request body, or undefined if limits cannot read it.
  *
  * @param header the names and values of the request's header fields, alternating
- * @param isJson whether the body is known to be JSON, so that its Content-Type does not matter
+ * @param isJson whether servers read JSON whatever the Content-Type says. The `declared` format
+ *   then applies only to a body that cannot be JSON.
  * @param mayBeCompressed whether the caller decompresses JSON
  */
 export function formatOf(
@@ -76,9 +82,10 @@ export function formatOf(
   isJson = false,
   mayBeCompressed = false,
 ): BodyFormat | undefined {
+  const declared = formatOfType(joinedValues(header, 'content-type'));
   const format: BodyFormat | undefined = isJson
-    ? { kind: 'json' }
-    : formatOfType(joinedValues(header, 'content-type'));
+    ? { kind: 'json', ...(declared && { declared }) }
+    : declared;
   const encoding = joinedValues(header, 'content-encoding');
   if (!isCompressed(encoding)) return format;
   if (!mayBeCompressed || format?.kind !== 'json') return undefined;
@@ -110,14 +117,19 @@ export function readFields(
   content: Buffer,
   needed: NeededBody,
 ): Steps<RequestFields | undefined> {
-  return format.kind === 'json' ? readJson(content, needed) : readForm(format, content, needed);
+  if (format.kind !== 'json') return readForm(format, content, needed);
+  if (format.declared !== undefined && FORM_START.test(content.toString('latin1', 0, 1))) {
+    return readFields(format.declared, content, needed);
+  }
+  return readJson(content, needed);
 }
 
 function* readJson(
   content: Buffer,
-  { paths, keyAndConditionPaths, conditionPaths = [], needsFiles }: NeededBody,
+  { paths, keyAndConditionPaths, conditionPaths = [], needsFiles, signs }: NeededBody,
 ): Steps<RequestFields | undefined> {
   const json = new JsonFields(new JsonPaths(paths));
+  if (signs !== undefined) json.lookFor(signs);
   const collected = new Map(conditionPaths.map((path) => [path, json.collect(path)]));
   for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
     json.write(content.subarray(at, at + STEP_BYTES));

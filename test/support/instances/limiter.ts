@@ -6,6 +6,7 @@ import type { Telemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import type { KeySource, LimitConfig } from '../../../src/config/config.ts';
 import { TopKeys } from '../../../src/extensions/dashboard/top-keys/top-keys.ts';
+import { UNSEEN_COSTS } from '../../../src/limiter/costs/llm/unseen-costs.ts';
 import type { LimitSet } from '../../../src/limiter/limit-set.ts';
 import type { CompiledLimits, Limiter, LimiterDeps } from '../../../src/limiter/limiter.ts';
 import { createLimiter } from '../../../src/limiter/limiter.ts';
@@ -126,6 +127,7 @@ export function jsonBody(content: Buffer, paths: readonly string[]): RequestFiel
       keyAndConditionPaths: [],
       conditionPaths: paths,
       needsFiles: true,
+      signs: UNSEEN_COSTS,
     }),
   );
 }

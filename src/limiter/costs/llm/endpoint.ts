@@ -1,5 +1,6 @@
 /**
- * Finds the endpoint that a request reaches, by the path that the upstream gets.
+ * Finds the endpoint that a request reaches, by the path that the upstream gets, and answers the
+ * questions about a request that its endpoint decides. None of them reads the body.
  *
  * Doubts are decided against the client: a path is free only in its exact spelling, but belongs to
  * any other endpoint in every spelling that some server accepts.
@@ -20,13 +21,43 @@ const PLAIN_PATH = /^[\w/.:@-]{1,512}$/;
 /** The list of models, or one model. Without the version, the path is common in other APIs. */
 const MODELS_PATH = /\/(?:v1|v1beta|openai)\/models(?:\/[^/]+)?$/;
 
-/** Whether a request goes to a known path of an LLM API. This does not read the body. */
-export function hasLlmPath(request: LimitedRequest): boolean {
+/** Whether only LLM APIs have the path of a request, so that its sender is an LLM client. */
+export function hasDistinctiveLlmPath(request: LimitedRequest): boolean {
   if (request.method !== 'POST') {
     return MODELS_PATH.test(request.upstreamPath ?? request.forwardedPath ?? request.path);
   }
   const path = lenientPath(request.upstreamPath ?? request.path);
   return DISTINCTIVE.some((endpoint) => endpoint.path.test(path));
+}
+
+/** Whether a request goes to one of the few endpoints whose JSON Sluice may add fields to. */
+export function isEditableLlmCall(request: LimitedRequest): boolean {
+  return request.method === 'POST' && endpointOf(request).maximums !== undefined;
+}
+
+/** Whether a request goes to a metered endpoint at which providers take nothing but JSON. */
+export function isJsonLlmCall(request: LimitedRequest): boolean {
+  if (request.method !== 'POST') return false;
+
+  const endpoint = endpointOf(request);
+  return isKnownAndMetered(endpoint) && endpoint.isUpload !== true;
+}
+
+/**
+ * Whether the cost of a request can depend on its body. This includes unknown paths, but not the
+ * storing of a file.
+ */
+export function costMayDependOnBody(request: LimitedRequest): boolean {
+  if (request.method !== 'POST') return false;
+
+  const { isFree, costsWith, isUpload, model } = endpointOf(request);
+  const storesFile = isUpload === true && model === undefined;
+  return (!isFree || costsWith !== undefined) && !storesFile;
+}
+
+/** Whether an endpoint is in the tables, and its responses report the tokens that it uses. */
+export function isKnownAndMetered(endpoint: Endpoint): boolean {
+  return endpoint !== OTHER_ENDPOINT && !endpoint.isFree && endpoint.unmetered === undefined;
 }
 
 /** Returns the endpoint of a POST request. */

@@ -107,4 +107,17 @@ export const BEDROCK_FILES = anyOf(
 );
 
 export const OLLAMA_FILES = anyOf('images', 'messages.images');
-export const LLAMA_CPP_FILES = anyOf('prompt.multimodal_data', 'image_data.data');
+const LLAMA_CPP = ['prompt.multimodal_data', 'image_data.data'];
+export const LLAMA_CPP_FILES = anyOf(...LLAMA_CPP);
+/** Mistral's `/agents/completions` takes the messages of a chat. */
+export const COMPLETION_FILES = anyOf(...LLAMA_CPP, ...CHAT);
+
+/**
+ * In an unknown API, such as Mistral's OCR, a field holds a file if its name says so. A model would
+ * read a data URL in `prompt` or `content` as text.
+ */
+const FILE_NAME = '(?:image|photo|audio|video|document|pdf|file|attachment)s?';
+export const OTHER_FILES = new RegExp(
+  String.raw`(?:^|[._])${FILE_NAME}(?:(?:\[\])?[._]?(?:url|data|base64)){0,2}(?:\[\])?$`,
+  'i',
+);

@@ -26,8 +26,7 @@ import type { FallbackModel } from './price-options.ts';
 import { fallbackModelsOf, PRICE_OPTIONS, requestedSurchargeOf } from './price-options.ts';
 import type { Endpoint } from './providers.ts';
 import { ANSWER_COUNTS, OVERRIDING_MAXIMUMS } from './providers.ts';
-import { RESPONSE_FIELDS } from './response-filters.ts';
-import { hasUnseenCosts } from './unseen-costs.ts';
+import { RESPONSE_FIELDS, SEARCH_OPTIONS } from './response-filters.ts';
 import { UsageEventFilter } from './usage-event-filter.ts';
 
 const STREAM_OPTIONS = 'stream_options';
@@ -48,6 +47,7 @@ export const LLM_REQUEST_PATHS = [
     ...ANSWER_COUNTS,
     ...REASONING_OPTIONS,
     ...PRICE_OPTIONS,
+    ...SEARCH_OPTIONS,
     'model',
     'prompt',
     'service_tier',
@@ -76,11 +76,6 @@ export function opensWebSocket(request: LimitedRequest): boolean {
   return /websocket/i.test(request.header('upgrade') ?? '');
 }
 
-/** Whether a request goes to one of the endpoints whose JSON Sluice knows well enough to edit. */
-export function isKnownLlmCall(request: LimitedRequest): boolean {
-  return request.method === 'POST' && endpointOf(request).maximums !== undefined;
-}
-
 /** Whether some server could read a field as true. Servers convert other types. */
 export function mayBeTrue(body: RequestFields, path: string): boolean {
   const isArray = body.json !== undefined && body.json.field(path).arrays > 0;
@@ -100,6 +95,11 @@ export class LlmRequest {
   readonly obstacle: 'signed' | 'not-json' | undefined = undefined;
   /** Whether the request turns reasoning on. */
   readonly asksForReasoning: boolean;
+  /**
+   * Whether the call can cost far more than {@link input} and {@link output} suggest, because of
+   * documents, stored conversations or tools of the provider.
+   */
+  readonly hasUnseenCosts: boolean;
   /** The factor on the list prices of tokens that the request asks for, or 1. */
   readonly surcharge: number;
   readonly fallbackModels: readonly FallbackModel[];
@@ -114,7 +114,6 @@ export class LlmRequest {
   /** The body with the first additions, once it has been asked for. */
   #extended: BodyPieces | undefined = undefined;
   #filter: UsageEventFilter | undefined = undefined;
-  #hasUnseenCosts: boolean | undefined = undefined;
 
   /**
    * Reads the bounds of a request, and prepares the fields to add to it.
@@ -128,6 +127,7 @@ export class LlmRequest {
     this.#request = request;
     this.#endpoint = endpoint;
     this.asksForReasoning = asksForReasoning(body?.json);
+    this.hasUnseenCosts = body?.json?.hasSign === true;
     this.surcharge = requestedSurchargeOf(body);
     this.fallbackModels = fallbackModelsOf(body);
     this.#textBytes = textBytesOf(body, endpoint);
@@ -172,19 +172,13 @@ export class LlmRequest {
   }
 
   /**
-   * Whether the call can cost far more than {@link input} and {@link output} suggest, because of
-   * documents, stored conversations or tools of the provider. Read it before the response begins.
+   * Whether a limit in money must know the price of the call. A free call needs none, and neither
+   * does a job that `allowUnmetered` lets pass, such as a batch. Most of them name no model.
    */
-  get hasUnseenCosts(): boolean {
-    const { body } = this.#request;
-    this.#hasUnseenCosts ??= body?.json !== undefined && hasUnseenCosts(body.content);
-    return this.#hasUnseenCosts;
-  }
-
-  /** Whether the call only starts work that the provider does and bills later, such as a batch. */
-  get startsJob(): boolean {
+  get needsPrice(): boolean {
     const { unmetered } = this.#endpoint;
-    return unmetered !== undefined && unmetered !== 'binary-streams';
+    if (unmetered !== undefined) return unmetered === 'binary-streams';
+    return usesTokens(this.#request);
   }
 
   /**

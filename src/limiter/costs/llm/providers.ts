@@ -13,12 +13,14 @@ import {
   AUDIO_FILES,
   BEDROCK_FILES,
   CHAT_FILES,
+  COMPLETION_FILES,
   EMBEDDING_FILES,
   GEMINI_FILES,
   IMAGE_FILES,
   INTERACTION_FILES,
   LLAMA_CPP_FILES,
   OLLAMA_FILES,
+  OTHER_FILES,
   PARTNER_FILES,
   RESPONSES_FILES,
 } from './file-fields.ts';
@@ -29,6 +31,8 @@ export interface Endpoint {
   readonly path: RegExp;
   /** Whether requests use no tokens, so that they pass even if the quota is used up. */
   readonly isFree?: true;
+  /** Whether a free request is charged if its response reports tokens after all. */
+  readonly chargesReportedTokens?: true;
   /** The fields with which a request to a free endpoint uses tokens after all. */
   readonly costsWith?: readonly string[];
   /** Whether other APIs have such paths too, so that it does not identify an LLM client. */
@@ -54,6 +58,8 @@ export interface Endpoint {
   readonly longAnswer?: number;
   /** The spellings of the response's field with the token counts. The default is `usage`. */
   readonly usageNames?: readonly string[];
+  /** Whether the response lists billed web searches in `candidates`, apart from its usage. */
+  readonly hasGroundingMetadata?: true;
   /** Whether the field `response_fields` can remove the token counts from the response. */
   readonly hasResponseFields?: true;
   /** Whether streams report their usage only if `stream_options.include_usage` is true. */
@@ -76,15 +82,15 @@ const GEMINI_MAXIMUMS = ['generationConfig', 'generation_config'].flatMap((paren
 ]);
 const GEMINI_USAGE = ['usageMetadata', 'usage_metadata'];
 /** The body of InvokeModel is that of the model's maker. Bedrock rejects fields of other makers. */
-const BEDROCK_MAXIMUMS = [
+const INVOKE_MAXIMUMS = [
   'inferenceConfig.maxTokens',
   'inferenceConfig.max_new_tokens',
   'textGenerationConfig.maxTokenCount',
   'max_tokens',
   'max_completion_tokens',
   'max_gen_len',
-  'additionalModelRequestFields.max_tokens',
 ];
+const CONVERSE_MAXIMUMS = ['inferenceConfig.maxTokens', 'additionalModelRequestFields.max_tokens'];
 /** The tokens of a large image in high quality, or of several minutes of speech. */
 const MEDIA_TOKENS = 8_192;
 
@@ -110,7 +116,7 @@ const PROVIDERS: Readonly<Record<string, readonly Endpoint[]>> = {
       needsIncludeUsage: true,
       // Without `/v1`, this is also a path of llama.cpp's own API.
       hasResponseFields: true,
-      files: LLAMA_CPP_FILES,
+      files: COMPLETION_FILES,
     },
     {
       path: /\/responses$/i,
@@ -143,7 +149,8 @@ const PROVIDERS: Readonly<Record<string, readonly Endpoint[]>> = {
       isUpload: true,
     },
     { path: /\/audio\/speech$/i, model: AZURE_MODEL, longAnswer: MEDIA_TOKENS, files: AUDIO_FILES },
-    // At the root of an API, uploads are free.
+    // Uploads at the root of an API, such as `/v1/files`, are free: see tokenless-endpoints.ts.
+    // This entry is for other prefixes, where an application may pass the file to a model.
     { path: /\/(?:files|uploads\/[^/]+\/parts)$/i, readOnlyMaximums: [], isUpload: true },
     // Also the batches of Anthropic.
     { path: /\/batches$/i, unmetered: 'batches' },
@@ -180,6 +187,7 @@ const PROVIDERS: Readonly<Record<string, readonly Endpoint[]>> = {
       model: GOOGLE_MODEL,
       readOnlyMaximums: GEMINI_MAXIMUMS,
       usageNames: GEMINI_USAGE,
+      hasGroundingMetadata: true,
       files: GEMINI_FILES,
     },
     {
@@ -219,15 +227,28 @@ const PROVIDERS: Readonly<Record<string, readonly Endpoint[]>> = {
       files: BEDROCK_FILES,
     },
     {
-      path: /\/(?:converse|invoke)$/i,
+      path: /\/converse$/i,
       model: BEDROCK_MODEL,
-      readOnlyMaximums: BEDROCK_MAXIMUMS,
+      readOnlyMaximums: CONVERSE_MAXIMUMS,
       files: BEDROCK_FILES,
     },
     {
-      path: /\/(?:converse|invoke-with-response|invoke-with-bidirectional)-stream$/i,
+      path: /\/converse-stream$/i,
       model: BEDROCK_MODEL,
-      readOnlyMaximums: BEDROCK_MAXIMUMS,
+      readOnlyMaximums: CONVERSE_MAXIMUMS,
+      files: BEDROCK_FILES,
+      unmetered: 'binary-streams',
+    },
+    {
+      path: /\/invoke$/i,
+      model: BEDROCK_MODEL,
+      readOnlyMaximums: INVOKE_MAXIMUMS,
+      files: BEDROCK_FILES,
+    },
+    {
+      path: /\/invoke-with-(?:response|bidirectional)-stream$/i,
+      model: BEDROCK_MODEL,
+      readOnlyMaximums: INVOKE_MAXIMUMS,
       files: BEDROCK_FILES,
       unmetered: 'binary-streams',
     },
@@ -259,7 +280,7 @@ const PROVIDERS: Readonly<Record<string, readonly Endpoint[]>> = {
 };
 
 /** Any other POST may use tokens too. Google has further methods with the model in the path. */
-export const OTHER_ENDPOINT: Endpoint = { path: /$/, model: GOOGLE_MODEL };
+export const OTHER_ENDPOINT: Endpoint = { path: /$/, model: GOOGLE_MODEL, files: OTHER_FILES };
 
 export const PROVIDER_ENDPOINTS = Object.values(PROVIDERS).flat();
 

@@ -6,14 +6,22 @@
  * `llama.cpp/tools/server/README.md`.
  */
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
+import { isKnownAndMetered } from './endpoint.ts';
 import type { Endpoint } from './providers.ts';
-import { OTHER_ENDPOINT } from './providers.ts';
 
 /** The list of the fields that llama.cpp is to respond with. */
 export const RESPONSE_FIELDS = 'response_fields';
 const LLAMA_CPP_COUNTS = ['tokens_evaluated', 'tokens_predicted'];
 /** A list of all fields that llama.cpp has is much shorter. A longer list is not parsed. */
 const MAX_LIST_BYTES = 4_096;
+
+/** The fields with which a call to Gemini can search the web. A cache can contain tools. */
+export const SEARCH_OPTIONS = [
+  'tools.googleSearch',
+  'tools.googleSearchRetrieval',
+  'cachedContent',
+];
+const GROUNDING = [['candidates'], ['groundingMetadata', 'grounding_metadata']];
 
 const FIELD_MASK = 'x-goog-fieldmask';
 /** Google's Cloud clients ask for enums as numbers. */
@@ -26,8 +34,7 @@ const READABLE_FORMAT = /^(?:|sse|json(?:;enum-encoding=int)?)$/;
  */
 export function adviceOnFilter(request: LimitedRequest, endpoint: Endpoint): string | undefined {
   // In an unknown API, parameters with these names can mean anything.
-  if (endpoint === OTHER_ENDPOINT) return undefined;
-  if (endpoint.isFree || endpoint.isUpload || endpoint.unmetered !== undefined) return undefined;
+  if (!isKnownAndMetered(endpoint) || endpoint.isUpload) return undefined;
 
   if (!request.queryValues(['alt']).every((format) => READABLE_FORMAT.test(format))) {
     return 'Set the parameter alt to json or sse.';
@@ -41,9 +48,11 @@ export function adviceOnFilter(request: LimitedRequest, endpoint: Endpoint): str
     ...request.queryValues(['fields']),
     ...request.sentValues({ kind: 'header', name: FIELD_MASK }),
   ];
-  if (!masks.every((mask) => keepsField(mask, usageNames))) {
-    return `Add ${usageNames[0]} to the parameter fields or the header X-Goog-FieldMask.`;
-  }
+  if (!masks.every((mask) => keepsField(mask, [usageNames]))) return adviceOnMask(usageNames[0]);
+
+  const hidesSearches =
+    endpoint.hasGroundingMetadata && !masks.every((mask) => keepsField(mask, GROUNDING));
+  if (hidesSearches && maySearch(request.body)) return adviceOnMask('candidates.groundingMetadata');
 
   if (endpoint.hasResponseFields && request.body !== undefined && !keepsCounts(request.body)) {
     return `Add ${LLAMA_CPP_COUNTS.join(' and ')} to ${RESPONSE_FIELDS}.`;
@@ -51,15 +60,35 @@ export function adviceOnFilter(request: LimitedRequest, endpoint: Endpoint): str
   return undefined;
 }
 
-/** Whether a field mask, such as `a(b,c),d.e`, keeps all of a field that has one of these names. */
-function keepsField(mask: string, names: readonly string[]): boolean {
+function adviceOnMask(field: string | undefined): string {
+  return `Add ${field} to the parameter fields or the header X-Goog-FieldMask.`;
+}
+
+function maySearch(body: RequestFields | undefined): boolean {
+  const json = body?.json;
+  return json === undefined || SEARCH_OPTIONS.some((path) => json.field(path).names > 0);
+}
+
+/**
+ * Whether a field mask, such as `a(b,c),d.e`, keeps all of a field.
+ *
+ * @param path the spellings of each name that leads to the field
+ */
+function keepsField(mask: string, path: readonly (readonly string[])[]): boolean {
   if (mask === '') return true;
 
-  let depth = 0;
-  for (const part of mask.split(',')) {
-    const name = part.trim();
-    if (depth === 0 && (name === '*' || names.includes(name))) return true;
-    depth += part.split('(').length - part.split(')').length;
+  /** How many names of the path lead to each open parenthesis. Other names lead to `undefined`. */
+  const open: (number | undefined)[] = [0];
+  for (const [, selector = '', end] of mask.matchAll(/([^(),]*)([(),]?)/g)) {
+    let depth = open.at(-1);
+    for (const name of selector.trim().split(/[./]/)) {
+      if (depth === undefined) break;
+      depth = name === '*' || path[depth]?.includes(name) ? depth + 1 : undefined;
+    }
+
+    if (end === '(') open.push(depth);
+    else if (depth !== undefined) return true;
+    else if (end === ')') open.pop();
   }
   return false;
 }

@@ -10,28 +10,11 @@ import { isCompressed, MAX_LLM_BODY_BYTES } from '../../../request/body/request-
 import type { LimitedRequest } from '../../../request/limited-request.ts';
 import type { Limit } from '../../compiling/limit.ts';
 import type { InvalidRequest } from '../../demands/demands.ts';
-import { endpointOf, modelInPath } from './endpoint.ts';
+import { costMayDependOnBody, endpointOf, isKnownAndMetered, modelInPath } from './endpoint.ts';
 import type { Endpoint } from './providers.ts';
 import { OTHER_ENDPOINT } from './providers.ts';
 
 const MAX_SIZE = `${MAX_LLM_BODY_BYTES / 1024 ** 2} MiB`;
-
-/** Whether the cost of a request can depend on its body, unlike that of storing a file. */
-export function hasPricedBody(request: LimitedRequest): boolean {
-  if (request.method !== 'POST') return false;
-
-  const { isFree, costsWith, isUpload, model } = endpointOf(request);
-  const storesFile = isUpload === true && model === undefined;
-  return (!isFree || costsWith !== undefined) && !storesFile;
-}
-
-/** Whether a request goes to an endpoint that takes only JSON. */
-export function takesOnlyJson(request: LimitedRequest): boolean {
-  if (request.method !== 'POST') return false;
-
-  const endpoint = endpointOf(request);
-  return isMeteredCall(endpoint) && endpoint.isUpload !== true;
-}
 
 /** Returns the refusal of a call by an enforced limit that needs its unread body. */
 export function refuseUnreadBody(
@@ -39,7 +22,7 @@ export function refuseUnreadBody(
   request: LimitedRequest,
 ): InvalidRequest | undefined {
   const { bodyError } = request.original ?? request;
-  if (bodyError === undefined || !hasPricedBody(request)) return undefined;
+  if (bodyError === undefined || !costMayDependOnBody(request)) return undefined;
 
   // The path alone decides on a call that cannot be metered.
   const endpoint = endpointOf(request);
@@ -47,18 +30,14 @@ export function refuseUnreadBody(
 
   // The size of a compressed body says nothing about its tokens, so it allows no estimate.
   const hidesSize = isCompressed(request.header('content-encoding') ?? '');
-  const isTooLarge = bodyError === HTTP_ERRORS.bodyTooLarge;
-  const isNeeded = isTooLarge ? needsFields(limit, request, endpoint) : isMeteredCall(endpoint);
+  // An unknown endpoint may take a body that has no fields, such as raw audio.
+  const hasFields = bodyError === HTTP_ERRORS.bodyTooLarge || isKnownAndMetered(endpoint);
+  const isNeeded = hasFields && needsFields(limit, request, endpoint);
   if (!hidesSize && !isNeeded) return undefined;
 
-  const { code, advice } = explain(bodyError, hidesSize);
+  const { code, advice } = explain(bodyError, hidesSize, endpoint);
   const detail = `The limit ${limit.name} must read the body to learn what it costs. ${advice}`;
   return { kind: 'invalid', code, status: bodyError.status, detail };
-}
-
-/** Whether Sluice knows what an endpoint takes. Other endpoints may take raw audio, for example. */
-function isMeteredCall(endpoint: Endpoint): boolean {
-  return endpoint !== OTHER_ENDPOINT && !endpoint.isFree && endpoint.unmetered === undefined;
 }
 
 /** Whether the body names the price or the maximum, or can keep the usage out of the response. */
@@ -72,6 +51,7 @@ function needsFields(limit: Limit, request: LimitedRequest, endpoint: Endpoint):
 function explain(
   error: HttpError,
   wasCompressed: boolean,
+  { isUpload }: Endpoint,
 ): { code: InvalidRequest['code']; advice: string } {
   if (error === HTTP_ERRORS.bodyTooLarge) {
     const expansion = `, and expand to at most ${MAX_EXPANSION} times its compressed size`;
@@ -85,6 +65,7 @@ function explain(
     return { code: 'unsupported_media_type', advice };
   }
 
-  const advice = 'Send valid JSON or form data, in UTF-8 and without a byte order mark.';
+  const format = isUpload ? 'JSON or form data' : 'JSON';
+  const advice = `Send valid ${format}, in UTF-8 and without a byte order mark.`;
   return { code: 'bad_body', advice };
 }

@@ -1,35 +1,71 @@
 /**
- * Recognizes the calls that can cost far more than their text and their maximum suggest: a model
- * may read a document of 500 pages, or call another model, and then answer in 100 tokens.
+ * The table of the signs that a call can cost far more than its text and its maximum suggest: a
+ * model may read a document of 500 pages, or call another model, and then answer in 100 tokens.
  *
- * The signs are deep in messages and tools, so the JSON is searched as text. Quotes in a prompt are
- * escaped, and match no sign. The result only sizes a reservation: a client that hides a sign by
- * escapes of its own still pays the real cost in the end.
+ * A sign only sizes a reservation. A call whose sign is missing here still pays its real cost.
  */
-import type { Buffer } from 'node:buffer';
+import type { Sign } from '../../../request/body/json-signs.ts';
+import { JsonSigns } from '../../../request/body/json-signs.ts';
 
-/** Of a larger body, only the beginning and the end are searched, for at most about 2 ms. */
-const SEARCHED_BYTES = 262_144;
-
-/** The beginnings of string values that are signs, by the name of their member. */
-const SIGNS: readonly (readonly [name: string, value: string])[] = [
-  // Input that the provider has stored, or will fetch.
-  ['file_?ur[il]|cached_?content|conversation', ''],
-  ['previous_(?:response|interaction|message)_id', ''],
-  // Documents, sound and video. An image has few tokens.
-  ['type', '(?:input_)?(?:file|document|audio|video)(?:_url)?"'],
-  ['mime_?type', 'application/pdf|audio/|video/'],
-  ['format', 'pdf"|mp4"'],
-  // Tools that the provider runs, with additional calls of a model.
-  ['type', 'advisor_|compact|mcp|image_generation|code_(?:execution|interpreter)'],
-  ['type', 'web_(?:search|fetch)|file_search'],
+/** An object, or a string that is not empty. */
+const ANY = /^(?:\{|"[^"])/;
+/** An image has few tokens, so it is not a sign. */
+const BLOCK_TYPE = /^"(?:(?:input_)?(?:file|document|audio|video)(?:_url)?|item_reference)"/;
+const MEDIA_TYPE = /^"(?:application\/pdf|audio\/|video\/)/i;
+const TOOL_TYPES = [
+  'advisor_|mcp|image_generation|code_(?:execution|interpreter)|url_context|retrieval',
+  'web_(?:search|fetch)|(?:file|x|browser)_search|google_(?:search|maps)|openrouter:',
 ];
-const MEMBERS = SIGNS.map(([name, value]) => `(?:${name})"\\s*:\\s*"(?:${value})`);
-const SIGN = new RegExp(`"(?:${MEMBERS.join('|')})`, 'i');
+const TOOL_TYPE = new RegExp(`^"(?:${TOOL_TYPES.join('|')})`);
 
-/** Whether a JSON body brings in input that it does not show as text, or tools of the provider. */
-export function hasUnseenCosts(content: Buffer): boolean {
-  const tailStart = Math.max(0, content.length - SEARCHED_BYTES);
-  if (SIGN.test(content.toString('latin1', tailStart))) return true;
-  return tailStart > 0 && SIGN.test(content.toString('latin1', 0, SEARCHED_BYTES));
+/** The blocks of content: in messages, in the results of tools, and in Mistral's OCR. */
+const BLOCKS = [
+  'messages.content',
+  'messages.content.content',
+  'messages.content.content.content',
+  'input',
+  'input.content',
+  'input.output',
+  'input.result',
+  'document',
+];
+const BEDROCK_BLOCKS = ['messages.content', 'messages.content.tool_result.content'];
+const GEMINI_PARTS = ['contents', 'system_instruction', 'content', 'requests.content'].flatMap(
+  (parent) => [`${parent}.parts`, `${parent}.parts.function_response.parts`],
+);
+
+function signs(value: RegExp, names: readonly string[], parents?: readonly string[]): Sign[] {
+  const paths = parents?.flatMap((parent) => names.map((name) => `${parent}.${name}`)) ?? names;
+  return paths.map((path) => ({ path, value }));
 }
+
+/** Input that the provider has stored, or will fetch. */
+const STORED_INPUT = [
+  ...signs(ANY, ['previous_response_id', 'previous_interaction_id', 'conversation']),
+  ...signs(ANY, ['cached_content', 'prompt.id']),
+  ...signs(ANY, ['file_data.file_uri'], GEMINI_PARTS),
+];
+
+const DOCUMENTS_SOUND_AND_VIDEO = [
+  ...signs(BLOCK_TYPE, ['type'], BLOCKS),
+  ...signs(ANY, ['document', 'audio', 'video'], BEDROCK_BLOCKS),
+  ...signs(MEDIA_TYPE, ['inline_data.mime_type'], GEMINI_PARTS),
+];
+
+/** Tools that the provider runs, with additional calls of a model. */
+const TOOLS = [
+  ...signs(TOOL_TYPE, ['tools.type', 'input.tools.type']),
+  ...signs(/^"compact/, ['context_management.type', 'context_management.edits.type']),
+  ...signs(ANY, ['mcp_servers', 'web_search_options', 'tool_config.tools.system_tool']),
+  // Gemini names a tool by a member instead of a type.
+  ...signs(ANY, ['google_search', 'google_search_retrieval', 'google_maps'], ['tools']),
+  ...signs(ANY, ['enterprise_web_search', 'exa_ai_search', 'parallel_ai_search'], ['tools']),
+  ...signs(ANY, ['url_context', 'file_search', 'retrieval'], ['tools']),
+  ...signs(ANY, ['code_execution', 'mcp_servers'], ['tools']),
+];
+
+export const UNSEEN_COSTS = new JsonSigns([
+  ...STORED_INPUT,
+  ...DOCUMENTS_SOUND_AND_VIDEO,
+  ...TOOLS,
+]);

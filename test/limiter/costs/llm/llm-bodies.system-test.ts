@@ -202,7 +202,7 @@ describe('bodies of LLM calls', () => {
       [Buffer.from(text.replace('ada', '\xff'), 'latin1'), {}, 400, /UTF-8/],
     ];
     for (const [body, headers, status, message] of unreadable) {
-      for (const path of [`tokens/${CHAT}`, 'money/v1/messages', 'tokens/api/chat']) {
+      for (const path of [`tokens/${CHAT}`, 'money/v1/messages', 'bounded/api/chat']) {
         assertRefusal(await post(`/${path}`, body, headers), status, message);
       }
       assert.equal((await post(`/shadow/${CHAT}`, body, headers)).status, 200);

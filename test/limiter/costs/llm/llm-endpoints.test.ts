@@ -178,7 +178,8 @@ describe('endpoints of LLM APIs', () => {
     const form = { 'Content-Type': 'application/x-www-form-urlencoded' };
     for (const [body, headers, code] of [
       ['{"n":1}', SIGNED, 'maximum_required'],
-      ['n=1', form, 'bad_body'],
+      ['n=1', form, 'maximum_required'],
+      ['{n=1', form, 'bad_body'],
     ] as const) {
       const reply = await post('/bounded/chat/completions', 's', body, headers);
       assert.deepEqual([reply.status, JSON.parse(reply.text()).code], [400, code]);

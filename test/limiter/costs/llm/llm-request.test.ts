@@ -274,6 +274,9 @@ test('the input has at most one token for each byte, except for files', () => {
     ['/models/m:embedContent', { content: { parts: [{ inlineData: { data } }] } }],
     ['/v1beta/cachedContents', { contents: [{ parts: [{ inlineData: { data } }] }] }],
     ['/models/m:predict', { instances: [{ image: { bytesBase64Encoded: data } }] }],
+    ['/v1/ocr', { document: { document_url: `data:application/pdf;base64,${data}` } }],
+    ['/v1/agents/completions', message({ image_url: { url } })],
+    ['/describe', { images: [url] }],
     ['/model/m/converse', message({ document: { format: 'pdf', source: { bytes: data } } })],
     [
       '/model/m/converse',
@@ -291,6 +294,8 @@ test('the input has at most one token for each byte, except for files', () => {
     ['/messages', message({ source: { data, type: 'text' } })],
     ['/messages', message({ type: 'tool_use', input: { source: { data } } })],
     ['/embeddings', { input: url }],
+    ['/describe', { prompt: url }],
+    ['/v1/agents/completions', { messages: [{ content: url }] }],
     [
       '/chat/completions',
       message({ file: { file_data: data, filename: `${'a'.repeat(200)}.CSV` } }),
@@ -322,6 +327,7 @@ test('the input has at most one token for each byte, except for files', () => {
 test('documents, stored input and tools of the provider have costs that the body hides', () => {
   const hidesCosts = (fields: object): boolean => chat(JSON.stringify(fields)).hasUnseenCosts;
   const data = 'A'.repeat(1_000_000);
+  const image = { type: 'image_url', image_url: { url: data } };
   for (const fields of [
     { previous_response_id: 'resp_1' },
     { cachedContent: 'cachedContents/a' },
@@ -329,16 +335,44 @@ test('documents, stored input and tools of the provider have costs that the body
     { messages: [{ content: [{ type: 'document', source: { data } }] }] },
     { contents: [{ parts: [{ inlineData: { data, mimeType: 'video/mp4' } }] }] },
     { tools: [{ type: 'advisor_20260301' }] },
+    { conversation: { id: 'conv_1' } },
+    { messages: [{ content: [image, { type: 'file', file: { file_id: 'f' } }, image] }] },
+    { messages: [{ content: [{ type: 'tool_result', content: [{ type: 'document' }] }] }] },
+    { messages: [{ content: [{ document: { format: 'docx' } }] }] },
+    { contents: [{ parts: [{ file_data: { file_uri: `https://a/${data}` } }] }] },
+    { tools: [{ functionDeclarations: [] }, { urlContext: {} }] },
+    { tools: [{ google_search: {} }] },
+    { context_management: { edits: [{ type: 'compact_20260112' }] } },
   ]) {
     assert(hidesCosts(fields), JSON.stringify(fields).slice(0, 100));
   }
   for (const fields of [
     { previous_response_id: null },
+    { metadata: { conversation: '1', type: 'document' } },
+    { messages: [{ content: [{ type: 'tool_use', input: { type: 'file', format: 'pdf' } }] }] },
+    { messages: [{ content: [image] }, 'type', { type: 'file' }], tools: [], mcp_servers: [] },
     { messages: [{ content: 'Explain {"type":"document"}.' }] },
     { contents: [{ parts: [{ inlineData: { data, mimeType: 'image/png' } }] }] },
     { tools: [{ type: 'function', parameters: { properties: { file_url: { type: 'string' } } } }] },
   ]) {
     assert(!hidesCosts(fields), JSON.stringify(fields).slice(0, 100));
+  }
+});
+
+test('such costs are found behind thousands of messages, and behind escapes', () => {
+  const messages = Array(5_000).fill({ role: 'user', content: [{ type: 'text', text: 'Hi' }] });
+  const long = chat(JSON.stringify({ messages, tools: [{ type: 'mcp' }], max_tokens: 5 }));
+  assert.deepEqual([long.hasUnseenCosts, long.output], [true, 5]);
+
+  const part = String.raw`{"inline\u0044ata":{"mimeType":"application\/pdf"}}`;
+  assert(chat(`{"contents":[{"parts":[${part}]}]}`).hasUnseenCosts);
+});
+
+test("Bedrock's Converse has no maximum in the fields of a model's maker", () => {
+  for (const name of ['max_gen_len', 'max_tokens']) {
+    for (const method of ['converse', 'converse-stream'])
+      assert.equal(callOf(`/model/m/${method}`, `{"${name}":1}`).output, undefined, name);
+    assert.equal(callOf('/model/m/invoke', `{"${name}":1}`).output, 1, name);
   }
 });
 

@@ -16,8 +16,9 @@ import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 
 const VERTEX = '/v1/projects/p/locations/l';
 const GEMINI = '/v1beta/models/gemini-2.5-pro:generateContent';
+const SEARCH = { tools: [{ googleSearch: {} }] };
 const REFUSED = {
-  batches: ['/v1/batches', '/v1/messages/batches'],
+  batches: ['/v1/batches', '/v1/messages/batches', '/v1/batch/jobs'],
   'fine-tuning': [
     '/v1/fine_tuning/jobs',
     '/v1/Fine_Tuning/%6Aobs/',
@@ -30,6 +31,9 @@ const REFUSED = {
   ],
   videos: [
     '/v1/videos',
+    '/openai/v1/videos',
+    '/openai/deployments/sora/videos',
+    '/gateway/v1beta/openai/videos',
     '/v1/videos/video_1/remix',
     '/v1/videos/edits',
     '/v1/videos/extensions',
@@ -79,6 +83,7 @@ const FREE = [
   '/v1/uploads/upload_1/complete',
   '/v1/containers/cntr_1/files',
   '/v1/moderations',
+  '/v1/batch/jobs/1/cancel',
   '/v1/vector_stores',
   '/v1/vector_stores/vs_1/file_batches',
   '/v1/vector_stores/vs_1/search',
@@ -235,6 +240,9 @@ describe('work that cannot be metered', () => {
       [`${GEMINI}?fields=candidates(content(parts),*,index)`],
       [`${GEMINI}?fields=usageMetadata&fields=candidates`],
       [`${GEMINI}?fields=*`, {}, { 'X-Goog-FieldMask': 'candidates' }],
+      [`${GEMINI}?fields=usageMetadata,candidates.content`, SEARCH],
+      [`${GEMINI}?fields=usageMetadata,candidates(content(groundingMetadata))`, SEARCH],
+      [`${GEMINI}?fields=usageMetadata,candidates.groundingMetadata.groundingChunks`, SEARCH],
       [`${GEMINI}?alt=proto`],
       [`${GEMINI}?alt=sse&$alt=media`],
       [`${GEMINI}?callback=f`],
@@ -257,6 +265,10 @@ describe('work that cannot be metered', () => {
       [`${GEMINI}?%24alt=json%3Benum-encoding%3Dint`],
       [`${GEMINI}?fields=*`],
       [`${GEMINI}?fields=`],
+      [`${GEMINI}?fields=*`, SEARCH],
+      [`${GEMINI}?fields=usageMetadata,candidates`, SEARCH],
+      [`${GEMINI}?fields=usageMetadata,candidates.content,candidates/groundingMetadata`, SEARCH],
+      [`${GEMINI}?fields=candidates(content(parts),grounding_metadata),usageMetadata`, SEARCH],
       [`${GEMINI}?fields=candidates(content,index),usageMetadata`],
       [GEMINI, {}, { 'X-Goog-FieldMask': 'candidates.content, usage_metadata' }],
       ['/v1beta/interactions?fields=steps,usage'],
