@@ -10,11 +10,16 @@
  * may still need is free. The body that got the last step can then always be completed. This is
  * Dijkstra's banker's algorithm, with a test that is sufficient but not exact.
  *
- * Two rules keep one client from making all others wait:
+ * Three rules keep one client from making others wait, also behind the same NAT:
  *
- * - An address begins no more bodies at the same time than the memory could hold in full.
+ * - An address begins no more fast bodies at the same time than the memory could hold in full. Its
+ *   other bodies count only with the bytes that have arrived, whatever size they announce.
  * - A body that arrives slowly, or that waits in the queue of a limit, delays only its own address.
- *   If the memory then overflows, `ConnectionMemory` evicts the client that holds the most.
+ * - A body that has stalled delays nobody. It counts again when it gets its next step, so stalled
+ *   bodies that continue together cannot wait for each other.
+ *
+ * If the memory overflows with bodies that do not count, `ConnectionMemory` evicts the client that
+ * holds the most.
  */
 import type { Clock } from '../base/clock.ts';
 
@@ -24,6 +29,10 @@ export const CLAIM_STEP_BYTES = 131_072;
 const SHARE_OF_CONNECTIONS = 3 / 4;
 /** A body is slow if it has held memory for this long, not counting its own waits. */
 const SLOW_MS = 30_000;
+/** A body has stalled if no byte has arrived for this long. TCP resends a lost packet sooner. */
+const STALLED_MS = 2_000;
+/** A body is fast if, at its pace so far, it gets all the memory that it needs within this time. */
+const FAST_MS = 4_000;
 /** No event reports that a body was written to its upstream and freed, so waiting bodies poll. */
 const RETRY_MS = 20;
 
@@ -92,12 +101,11 @@ export class BodyMemory {
     let heldBytes = 0;
     let begunBytes = 0;
     for (const other of this.#holding) {
-      if (other === claim) continue;
+      if (other === claim || other.isStalled(now)) continue;
 
       const isOwn = other.address === claim.address;
-      const isSlow = other.isSlow(now);
-      if (isOwn || !(isSlow || other.isQueued)) heldBytes += other.bytes;
-      if (isOwn && !isSlow) begunBytes += other.mostBytes;
+      if (isOwn || !(other.isSlow(now) || other.isQueued)) heldBytes += other.bytes;
+      if (isOwn && other.isFast(now)) begunBytes += other.mostBytes;
     }
 
     // A body that needs more than the capacity is read alone.
@@ -135,6 +143,8 @@ export class BodyClaim {
   #granted: BodyNeed = { bytes: 0, mostBytes: 0 };
   /** When the claim was created, in monotonic milliseconds, postponed by each of its waits. */
   #heldSince: number;
+  /** When the body last got a step or a part of its content, in monotonic milliseconds. */
+  #movedAt: number;
   #wait: { readonly since: number; readonly resume: () => void } | undefined = undefined;
   #isForwarded = false;
 
@@ -144,6 +154,7 @@ export class BodyClaim {
     this.#holder = holder;
     this.address = address;
     this.#heldSince = clock.monotonic();
+    this.#movedAt = this.#heldSince;
   }
 
   /** The bytes that other bodies cannot use. A forwarded body counts only until it is freed. */
@@ -171,7 +182,34 @@ export class BodyClaim {
 
   /** Whether the body has taken too long to arrive. `now` is in monotonic milliseconds. */
   isSlow(now: number): boolean {
-    return !this.#isForwarded && (this.#wait?.since ?? now) - this.#heldSince > SLOW_MS;
+    return !this.#isForwarded && this.#msSince(this.#heldSince, now) > SLOW_MS;
+  }
+
+  /** Whether the body will soon need its `mostBytes`. `now` is in monotonic milliseconds. */
+  isFast(now: number): boolean {
+    const { bytes, mostBytes } = this.#granted;
+    return this.#msSince(this.#heldSince, now) <= (FAST_MS * bytes) / mostBytes;
+  }
+
+  /**
+   * Whether the client has stopped sending the body, and the body has got no step since then. `now`
+   * is in monotonic milliseconds.
+   */
+  isStalled(now: number): boolean {
+    const { bytes, mostBytes } = this.#granted;
+    const isArriving = bytes < mostBytes && !this.#isForwarded;
+    return isArriving && this.#msSince(this.#movedAt, now) > STALLED_MS;
+  }
+
+  /** Returns the time that has passed since `start`, without the current wait for memory. */
+  #msSince(start: number, now: number): number {
+    return (this.#wait?.since ?? now) - start;
+  }
+
+  /** Notes that a part of the body has arrived. */
+  moved(): void {
+    const now = this.#clock.monotonic();
+    if (!this.isStalled(now)) this.#movedAt = now;
   }
 
   /**
@@ -184,17 +222,21 @@ export class BodyClaim {
       return false;
     }
 
-    this.#granted = need;
-    this.stopWaiting();
+    this.#beginStep(need);
     return true;
   }
 
   /** Ends the wait with the step that it has asked for. Only `BodyMemory` calls this method. */
   grant(need: BodyNeed): void {
     const resume = this.#wait?.resume;
-    this.#granted = need;
-    this.stopWaiting();
+    this.#beginStep(need);
     resume?.();
+  }
+
+  #beginStep(need: BodyNeed): void {
+    this.#granted = need;
+    this.#movedAt = this.#clock.monotonic();
+    this.stopWaiting();
   }
 
   /** Returns the memory that has turned out not to be needed. */

@@ -151,6 +151,7 @@ export class AwaitedBody implements BodyReader {
   /** Notes that a part of the body has arrived, and pauses a body that has to wait for memory. */
   bodyMoved(): void {
     this.#movedAt = this.#context.nextTickAt;
+    this.#downstream.bodyClaim?.moved();
     const { received } = this.#downstream;
     const parsing = this.#use;
     if (received.received <= this.#grantedBytes || received.complete || this.#isAborted) return;

@@ -66,15 +66,83 @@ test('a forwarded body counts until it is freed, and not until its answer ends',
   assert(!second.waits());
 });
 
-test('a stalled body delays other clients for 30 seconds, and its own client for longer', () => {
+test('what a client only announces does not delay its own address, even if bytes trickle', () => {
   const { clock, bodyOf } = setUp();
-  bodyOf('mallory', 64).take(40);
+  const announced = [64, 32, ...Array(20).fill(64)].map((mostMiB) => bodyOf('team', mostMiB));
+  for (const { take } of announced) take(0.25);
+  const calls = [bodyOf('team', 4), bodyOf('team', 64)];
+  for (const { take } of calls) take(0.25);
+  for (let i = 0; i < 10; i++) {
+    for (const { claim } of announced) claim.moved();
+    clock.advance(100);
+  }
+  assert(calls.every(({ waits }) => !waits()));
+});
+
+test('an address whose large body arrives quickly begins no second one', () => {
+  const { clock, bodyOf } = setUp();
+  const [first, second] = [bodyOf('team', 64), bodyOf('team', 64)];
+  first.take(1);
+  second.take(0.25);
+  for (let mib = 2; mib <= 32; mib++) {
+    clock.advance(20);
+    assert(first.take(mib) && second.waits());
+  }
+});
+
+for (const address of ['team', 'other']) {
+  test(`a stalled body delays the address "${address}" for two seconds`, () => {
+    const { clock, bodyOf } = setUp();
+    assert(bodyOf('team', 64).take(31) && bodyOf('team', 32).take(15));
+    const call = bodyOf(address, 64);
+    call.take(1);
+    clock.advance(1_950);
+    assert(call.waits());
+    clock.advance(150);
+    assert(!call.waits());
+  });
+}
+
+test('stalled bodies that continue are completed one after the other', () => {
+  const { clock, bodyOf } = setUp();
+  const bodies = Array.from({ length: 4 }, () => bodyOf('team', 64));
+  for (const { take, waits } of bodies) {
+    take(30);
+    assert(!waits());
+    clock.advance(3_000);
+  }
+  for (const { claim } of bodies) claim.moved();
+  for (const { take } of bodies) take(64);
+  while (bodies.length > 0) {
+    assert.equal(bodies.filter(({ waits }) => !waits()).length, 1);
+    bodies.shift()?.claim.release();
+    clock.advance(20);
+  }
+});
+
+test('a complete body has not stalled while its limits decide', () => {
+  const { clock, bodyOf } = setUp();
+  bodyOf('ada', 64).take(64);
+  clock.advance(10_000);
+  assert(!bodyOf('bob', 64).take(1));
+});
+
+test('a slow body delays other clients for 30 seconds, and its own client for longer', () => {
+  const { clock, bodyOf } = setUp();
+  const slow = bodyOf('mallory', 64);
+  const trickle = (seconds: number): void => {
+    for (let i = 0; i < seconds; i++) {
+      clock.advance(1_000);
+      slow.claim.moved();
+    }
+  };
+  slow.take(40);
   const [own, other] = [bodyOf('mallory', 64), bodyOf('ada', 64)];
   own.take(1);
   other.take(1);
-  clock.advance(29_000);
+  trickle(29);
   assert(other.waits());
-  clock.advance(2_000);
+  trickle(2);
   assert(!other.waits() && own.waits());
 });
 

@@ -144,3 +144,38 @@ test('a client that leaves during its upload frees its memory', async (t) => {
   }
   assert.equal((await request({ ...call, body })).status, 200);
 });
+
+for (const [uploads, sentBytes] of [
+  ['that are only announced', 150_000],
+  ['that stall near their end', 31_000_000],
+] as const) {
+  test(`uploads ${uploads} do not hold up calls from the same address`, async (t) => {
+    const upstream = await startUpstream((message, response) => {
+      message.resume().on('end', () => response.end());
+    });
+    t.after(() => upstream.close());
+    await using gateway = await start(
+      { servers: [upstream.url] },
+      { server: { streamIdleTimeout: '25s' } },
+    );
+
+    const call = { port: gateway.port, method: 'POST', path: PATH, headers: HEADERS };
+    const body = bodyOf(true);
+    const bytes = formatRequest({ ...call, body });
+    const stalled: RawClient[] = [];
+    for (let i = 0; i < 2; i++) {
+      const client = await RawClient.open(t, gateway.port);
+      await new Promise((resolve) => client.socket.write(bytes.subarray(0, sentBytes), resolve));
+      stalled.push(client);
+    }
+    assert.equal((await request({ ...call, body })).status, 200);
+
+    // The uploads have not timed out meanwhile, and can continue.
+    for (const { socket } of stalled) socket.write(bytes.subarray(sentBytes));
+    for (const client of stalled) {
+      await client.until((text) => text.includes('\r\n\r\n'));
+      assert.match(client.text, /^HTTP\/1.1 200 /);
+      client.socket.destroy();
+    }
+  });
+}
