@@ -13,8 +13,11 @@ import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
  * 1 kB could cost as much memory and time as a request of 32 MiB.
  */
 export const MAX_EXPANSION = 100;
-/** A body may always expand to this size, because repetitions are harmless in a short prompt. */
-const SMALL_RESULT_BYTES = 262_144;
+/**
+ * A body may always expand to this size, because logs and tables in a prompt can be very
+ * repetitive. It is the text of about a million tokens, which fill a large context window.
+ */
+const SMALL_RESULT_BYTES = 4_194_304;
 /** HTTP allows zstd a window of at most 2^23 bytes (RFC 9659). */
 const ZSTD_WINDOW_LOG = 23;
 const chunkSize = 65_536;

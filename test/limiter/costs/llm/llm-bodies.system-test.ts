@@ -180,6 +180,19 @@ describe('bodies of LLM calls', () => {
     }
   });
 
+  it('may expand to 4 MiB, however repetitive their prompt is', async () => {
+    for (const bytes of [400_000, 4 * MIB]) {
+      const text = `${'{"model":"large","input":"'.padEnd(bytes - 2, 'log line ok ')}"}`;
+      for (const [coding, body] of [
+        ['gzip', zlib.gzipSync(text)],
+        ['zstd', zlib.zstdCompressSync(text)],
+      ] as const) {
+        const sent = post('/money/v1/responses', body, { 'Content-Encoding': coding });
+        await assertRealCost('money', sent);
+      }
+    }
+  });
+
   it('are forwarded decompressed if Sluice adds a field that the server accepts', async () => {
     const body = zlib.gzipSync(chat(100_000));
     const forwarded = await assertRealCost('tokens', post(`/tokens/${CHAT}`, body, GZIP));
@@ -196,7 +209,8 @@ describe('bodies of LLM calls', () => {
       [zlib.brotliCompressSync(text), { 'Content-Encoding': 'br' }, 415, /gzip, deflate or zstd/],
       [zlib.gzipSync(text), { 'Content-Encoding': 'identity, gzip' }, 415, /gzip, deflate or zstd/],
       [zlib.gzipSync(text).subarray(0, 100), GZIP, 400, /valid JSON/],
-      [zlib.gzipSync(`{"a":"${'x'.repeat(MIB)}"}`), GZIP, 413, /100 times/],
+      [zlib.gzipSync(`{"a":"${'x'.repeat(4 * MIB)}"}`), GZIP, 413, /100 times/],
+      [zlib.deflateRawSync(text), { 'Content-Encoding': 'deflate' }, 400, /valid JSON/],
       [Buffer.from(text, 'utf16le'), {}, 400, /UTF-8/],
       [Buffer.from(`\ufeff${text}`), {}, 400, /byte order mark/],
       [Buffer.from(text.replace('ada', '\xff'), 'latin1'), {}, 400, /UTF-8/],
