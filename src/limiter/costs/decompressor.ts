@@ -1,35 +1,17 @@
 /** Decompresses a copy of a response body, so that its costs can be read while it passes. */
 import { Buffer } from 'node:buffer';
 import type { Transform } from 'node:stream';
-import zlib from 'node:zlib';
 import type { ErrorLog } from '../../base/logger.ts';
 import { fieldValue } from '../../base/network/flat-fields.ts';
+import type { ContentCoding } from '../../http/content-codings.ts';
+import { contentCodingOf, createDecoder } from '../../http/content-codings.ts';
 
-/** Creates a decoder for the body that begins with this byte. */
-type CreateDecoder = (firstByte: number) => Transform;
-
-const DECODERS = new Map<string, CreateDecoder | undefined>([
-  ['gzip', () => zlib.createGunzip()],
-  ['deflate', createInflate],
-  ['br', () => zlib.createBrotliDecompress()],
-  // Missing in Node.js before 22.15.
-  ['zstd', zlib.createZstdDecompress && (() => zlib.createZstdDecompress())],
-]);
-/** The header of zlib begins with the number of its method, in the lower four bits (RFC 1950). */
-const ZLIB_METHOD = 8;
-const ZLIB_METHOD_MASK = 0x0f;
 /** Most compressed bytes that wait. Upstreams are rarely faster than decompression. */
 const MAX_WAITING = 8_388_608;
 
 /** Returns whether Sluice can read a body with this content coding, which is in lower case. */
 export function isReadableCoding(coding: string): boolean {
-  return coding === 'identity' || DECODERS.get(coding) !== undefined;
-}
-
-/** Some servers send `deflate` without the header of zlib (RFC 9110, 8.4.1.2). */
-function createInflate(firstByte: number): Transform {
-  const hasHeader = (firstByte & ZLIB_METHOD_MASK) === ZLIB_METHOD;
-  return hasHeader ? zlib.createInflate() : zlib.createInflateRaw();
+  return coding === 'identity' || contentCodingOf(coding) !== undefined;
 }
 
 /** Passes the plain bytes of a body to a reader. What cannot be decompressed is not passed. */
@@ -37,7 +19,7 @@ export class Decompressor {
   readonly #read: (chunk: Buffer) => void;
   readonly #errors: ErrorLog;
   /** It is undefined if the body is not compressed. */
-  readonly #createDecoder: CreateDecoder | undefined;
+  readonly #coding: ContentCoding | undefined;
   /** The decoder, from the first byte of a compressed body on. */
   #stream: Transform | undefined = undefined;
 
@@ -45,10 +27,9 @@ export class Decompressor {
    * Chooses the decoder by the `header` of the response, which has alternating names and values.
    */
   constructor(header: readonly string[], read: (chunk: Buffer) => void, errors: ErrorLog) {
-    const coding = fieldValue(header, 'content-encoding')?.toLowerCase() ?? '';
     this.#read = read;
     this.#errors = errors;
-    this.#createDecoder = DECODERS.get(coding);
+    this.#coding = contentCodingOf(fieldValue(header, 'content-encoding') ?? '');
   }
 
   #startDecoder(stream: Transform): Transform {
@@ -73,8 +54,8 @@ export class Decompressor {
 
   /** Takes the next part of the body, which is only used during the call. */
   write(chunk: Buffer): void {
-    if (this.#createDecoder !== undefined && chunk.length > 0)
-      this.#stream ??= this.#startDecoder(this.#createDecoder(chunk.readUInt8(0)));
+    if (this.#coding !== undefined && chunk.length > 0)
+      this.#stream ??= this.#startDecoder(createDecoder(this.#coding, chunk.readUInt8(0)));
 
     const stream = this.#stream;
     if (stream === undefined) this.#read(chunk);

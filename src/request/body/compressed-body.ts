@@ -3,8 +3,9 @@
  * in the thread pool, and the size of the result is bounded before it begins.
  */
 import type { Buffer } from 'node:buffer';
-import type { Transform } from 'node:stream';
 import zlib from 'node:zlib';
+import type { ContentCoding } from '../../http/content-codings.ts';
+import { contentCodingOf, createDecoder, isRawDeflate } from '../../http/content-codings.ts';
 import type { HttpError } from '../../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../../http/problems/http-errors.ts';
 
@@ -20,30 +21,19 @@ export const MAX_EXPANSION = 100;
 const SMALL_RESULT_BYTES = 4_194_304;
 /** HTTP allows zstd a window of at most 2^23 bytes (RFC 9659). */
 const ZSTD_WINDOW_LOG = 23;
-const chunkSize = 65_536;
+const CHUNK_BYTES = 65_536;
 
 /**
- * Brotli is left out, because it has no signature. One body could be valid JSON for a server that
- * ignores Content-Encoding, and decompress to a cheaper call.
+ * A compression that a request may have. Brotli and raw deflate are refused, because they have no
+ * signature. One body could be valid JSON for a server that ignores Content-Encoding, and
+ * decompress to a cheaper call.
  */
-const DECODERS = {
-  gzip: () => zlib.createGunzip({ chunkSize }),
-  deflate: () => zlib.createInflate({ chunkSize }),
-  zstd: () => {
-    const params = { [zlib.constants.ZSTD_d_windowLogMax]: ZSTD_WINDOW_LOG };
-    return zlib.createZstdDecompress({ chunkSize, params });
-  },
-} as const satisfies Record<string, () => Transform>;
+export type Compression = Exclude<ContentCoding, 'br'>;
 
-/** A value of Content-Encoding that Sluice can decompress. */
-export type Compression = keyof typeof DECODERS;
-
-/** Returns the compression that a Content-Encoding names, if Sluice can decompress it. */
+/** Returns the compression that a Content-Encoding names, if a request may have it. */
 export function compressionOf(contentEncoding: string): Compression | undefined {
-  const name = contentEncoding.toLowerCase();
-  if (name === 'gzip' || name === 'deflate') return name;
-  // Node.js has zstd from version 22.15 on.
-  return name === 'zstd' && 'createZstdDecompress' in zlib ? name : undefined;
+  const coding = contentCodingOf(contentEncoding);
+  return coding === 'br' ? undefined : coding;
 }
 
 /** Returns the size to which a compressed body may expand, which is at most `maxBytes`. */
@@ -63,10 +53,15 @@ export async function decompress(
   maxBytes: number,
   isWanted: () => boolean,
 ): Promise<Buffer[] | HttpError> {
+  const [firstByte] = content;
+  if (firstByte === undefined || isRawDeflate(compression, firstByte)) return HTTP_ERRORS.body;
+
+  const params = { [zlib.constants.ZSTD_d_windowLogMax]: ZSTD_WINDOW_LOG };
   const chunks: Buffer[] = [];
   let bytes = 0;
   try {
-    for await (const chunk of DECODERS[compression]().end(content)) {
+    const decoder = createDecoder(compression, firstByte, { chunkSize: CHUNK_BYTES, params });
+    for await (const chunk of decoder.end(content)) {
       bytes += chunk.length;
       if (bytes > maxBytes || !isWanted()) return HTTP_ERRORS.bodyTooLarge;
       chunks.push(chunk);
