@@ -39,14 +39,9 @@ import type { RequestDecision } from '../limiter/deciding/request-decision.ts';
 import { UNLIMITED } from '../limiter/deciding/request-decision.ts';
 import type { Outcome } from '../limiter/limit-set.ts';
 import type { ReadScheduler } from '../overload/read-scheduler.ts';
-import type { NeededBody } from '../request/body/request-fields.ts';
+import type { BodyParsing, NeededBody } from '../request/body/request-fields.ts';
 import { formatOf, MAX_LLM_BODY_BYTES, MAX_READ_BYTES } from '../request/body/request-fields.ts';
-import type {
-  AwaitedBodyContext,
-  AwaitedBodyHandler,
-  BodyBuffering,
-  BodyParsing,
-} from './awaited-body.ts';
+import type { AwaitedBodyContext, AwaitedBodyHandler, BodyBuffering } from './awaited-body.ts';
 import { AwaitedBody } from './awaited-body.ts';
 import type { Downstream } from './downstream.ts';
 import { settleUnwanted } from './limiter-wait.ts';
@@ -312,7 +307,7 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
     const mayBeCompressed = isLlmCall && !needed.isRequired;
     const format = formatOf(received.head.raw, needed.isAlwaysJson?.(request), mayBeCompressed);
     if (format !== undefined && !this.#downstream.announcesMoreThan(maxBytes)) {
-      this.#awaitBody({ needed, format, maxBytes, waitsForMemory: isLlmCall });
+      this.#awaitBody({ needed, format, maxBytes, isLlmCall });
       return;
     }
 

@@ -7,7 +7,8 @@
  * megabytes. Redis and leaders are not asked for this, so allowed requests never cost a second
  * round trip.
  *
- * The body of an LLM call can have 32 MiB, so it waits for its memory; see `body-memory.ts`.
+ * The body of an LLM call can have 32 MiB, so it waits for its memory (`body-allowance.ts`). It
+ * can also be compressed (`decompress-body.ts`).
  */
 import type { Buffer } from 'node:buffer';
 import type { Clock } from '../base/clock.ts';
@@ -17,25 +18,19 @@ import { runAtOnce, STEP_BYTES } from '../base/steps.ts';
 import { runGuarded } from '../http/guard.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
-import { concatInSteps } from '../http/read-buffer.ts';
 import { isEditableLlmCall } from '../limiter/costs/llm/endpoint.ts';
 import type { RequestDecision } from '../limiter/deciding/request-decision.ts';
-import type { BodyClaim, BodyMemory } from '../overload/body-memory.ts';
-import { CLAIM_STEP_BYTES } from '../overload/body-memory.ts';
+import type { BodyMemory } from '../overload/body-memory.ts';
 import type { Ending, StepQueue } from '../overload/step-queue.ts';
 import type { Compression } from '../request/body/compressed-body.ts';
-import { decompress, maxExpandedBytes } from '../request/body/compressed-body.ts';
-import type { BodyFormat, NeededBody } from '../request/body/request-fields.ts';
+import type { BodyParsing } from '../request/body/request-fields.ts';
 import { failedFields, readFields } from '../request/body/request-fields.ts';
+import { BodyAllowance, SMALL_CALL_BYTES } from './body-allowance.ts';
 import { FAIR_BUFFER_BYTES } from './buffered-response.ts';
+import { decompressBody } from './decompress-body.ts';
 import type { Downstream } from './downstream.ts';
 import type { BodyReader, RequestBody } from './forwarding/request-body.ts';
 import type { Route } from './router.ts';
-
-/** An uncompressed body of up to this size never waits for memory. */
-const SMALL_CALL_BYTES = 1_048_576;
-/** A body is in memory twice while its chunks are joined. */
-const COPIES = 2;
 
 /** What all awaited bodies of a gateway share. */
 export interface AwaitedBodyContext {
@@ -46,15 +41,6 @@ export interface AwaitedBodyContext {
   readonly bodySteps: StepQueue;
   readonly bodyMemory: BodyMemory;
   readonly snapshot: { readonly ipv6Prefix: number };
-}
-
-/** What limits read of a body, and how it is encoded. */
-export interface BodyParsing {
-  readonly needed: NeededBody;
-  readonly format: BodyFormat;
-  /** The largest body that is read, before and after its decompression. */
-  readonly maxBytes: number;
-  readonly waitsForMemory: boolean;
 }
 
 /** A body is only received, up to {@link FAIR_BUFFER_BYTES}. */
@@ -85,8 +71,8 @@ export class AwaitedBody implements BodyReader {
   /** The address under which the reading of a large body is queued. */
   readonly #address: string;
   readonly #use: BodyParsing | BodyBuffering;
-  /** The bytes that may arrive before the body has to ask for more memory. */
-  #grantedBytes: number;
+  /** It is undefined if the body does not wait for memory. */
+  readonly #allowance: BodyAllowance | undefined = undefined;
   /** The steps that join the complete body, or read its fields. */
   #steps: Steps<Ending> | undefined = undefined;
   /**
@@ -111,9 +97,9 @@ export class AwaitedBody implements BodyReader {
     this.#route = route;
     this.#address = countedAddress(downstream.request.clientIp, context.snapshot.ipv6Prefix);
     this.#use = use;
-    // A body that is known to be large waits early, so that many waiting bodies hold little.
-    const isLarge = downstream.announcesMoreThan(SMALL_CALL_BYTES);
-    this.#grantedBytes = isLarge ? CLAIM_STEP_BYTES : SMALL_CALL_BYTES;
+    if (!('error' in use) && use.isLlmCall) {
+      this.#allowance = new BodyAllowance(downstream, context.bodyMemory, this.#address, use);
+    }
     this.#movedAt = context.nextTickAt;
   }
 
@@ -151,33 +137,12 @@ export class AwaitedBody implements BodyReader {
   /** Notes that a part of the body has arrived, and pauses a body that has to wait for memory. */
   bodyMoved(): void {
     this.#movedAt = this.#context.nextTickAt;
-    this.#downstream.bodyClaim?.moved();
-    const { received } = this.#downstream;
-    const parsing = this.#use;
-    if (received.received <= this.#grantedBytes || received.complete || this.#isAborted) return;
-    // Beyond `maxBytes`, the wait for the body is about to end.
-    if ('error' in parsing || !parsing.waitsForMemory || received.received > parsing.maxBytes)
-      return;
+    if (this.#isAborted) return;
 
-    const bytes = received.received + CLAIM_STEP_BYTES;
-    const mostBytes = mostBytesOf(received.head.contentLength ?? parsing.maxBytes, parsing);
-    const resume = (): void => {
-      this.#grantedBytes = bytes;
+    this.#allowance?.bodyMoved(() => {
+      // The client is not idle for the time that it was paused.
       this.#movedAt = this.#context.nextTickAt;
-      if (!received.isFlowing) received.resume();
-    };
-    if (this.#claim.take({ bytes, mostBytes }, this.#guarded(resume))) resume();
-    else received.pause();
-  }
-
-  get #claim(): BodyClaim {
-    const downstream = this.#downstream;
-    downstream.bodyClaim ??= this.#context.bodyMemory.claimFor(this.#address, downstream.user);
-    return downstream.bodyClaim;
-  }
-
-  #guarded(step: () => void): () => void {
-    return () => runGuarded(this.#downstream.user, step);
+    });
   }
 
   /** Reads the complete body, once there is memory for its copies. */
@@ -190,38 +155,30 @@ export class AwaitedBody implements BodyReader {
       return;
     }
 
-    const compression = content.length === 0 ? undefined : compressionIn(use.format);
-    const isSmall = compression === undefined && content.length <= SMALL_CALL_BYTES;
-    if (isSmall || !use.waitsForMemory) {
-      this.#parse(content, use);
-      return;
-    }
-
-    const bytes = mostBytesOf(content.length, use);
-    const read = (): void => {
-      if (compression === undefined) this.#parse(content, use);
-      else this.#runIfAwaited(() => this.#decompress(content, compression, use));
-    };
-    if (this.#claim.take({ bytes, mostBytes: bytes }, this.#guarded(read))) read();
+    if (this.#allowance === undefined) this.#parse(content, use);
+    else this.#allowance.whenCopiesFit(content.length, () => this.#readLlmCall(content, use));
   }
 
-  #decompress(content: Buffer, compression: Compression, parsing: BodyParsing): void {
-    const maxBytes = maxExpandedBytes(content.length, parsing.maxBytes);
-    const expanded = decompress(content, compression, maxBytes, () => this.#isAwaited());
-    void this.#downstream.resumeAfter(expanded, (result) => {
-      if (!this.#isAwaited()) return;
+  #readLlmCall(content: Buffer, parsing: BodyParsing): void {
+    const compression = parsing.format.kind === 'json' ? parsing.format.compression : undefined;
+    if (compression === undefined || content.length === 0) this.#parse(content, parsing);
+    else this.#runIfAwaited(() => this.#readCompressed(content, compression, parsing));
+  }
 
-      const chunks = Array.isArray(result) ? result : [];
-      const plainBytes = chunks.reduce((sum, { length }) => sum + length, 0);
-      this.#downstream.decompressedBytes = plainBytes;
-      this.#claim.shrinkTo(content.length + COPIES * plainBytes);
-      if (Array.isArray(result)) this.runInSteps(this.#joinAndParse(chunks, parsing));
-      else this.#end(result);
+  #readCompressed(content: Buffer, compression: Compression, parsing: BodyParsing): void {
+    decompressBody(this.#downstream, content, compression, {
+      maxBytes: parsing.maxBytes,
+      isWanted: () => this.#isAwaited(),
+      done: (result) => {
+        this.#allowance?.decompressed(content.length, this.#downstream.decompressedBytes);
+        if (Symbol.iterator in result) this.runInSteps(this.#joinAndParse(result, parsing));
+        else this.#end(result);
+      },
     });
   }
 
-  *#joinAndParse(chunks: readonly Buffer[], parsing: BodyParsing): Steps<void> {
-    this.#parse(yield* concatInSteps(chunks), parsing);
+  *#joinAndParse(join: Steps<Buffer>, parsing: BodyParsing): Steps<void> {
+    this.#parse(yield* join, parsing);
   }
 
   /** Runs a computation between other requests, unless the wait is aborted. */
@@ -310,14 +267,4 @@ export class AwaitedBody implements BodyReader {
     if (this.#earlyCheck === undefined) runGuarded(this.#downstream.user, decide);
     else void this.#downstream.resumeAfter(this.#earlyCheck, () => this.#runIfAwaited(decide));
   }
-}
-
-/** Returns the most memory that a body of this size needs until it is forwarded. */
-function mostBytesOf(bodyBytes: number, { format, maxBytes }: BodyParsing): number {
-  if (compressionIn(format) === undefined) return COPIES * bodyBytes;
-  return bodyBytes + COPIES * maxExpandedBytes(bodyBytes, maxBytes);
-}
-
-function compressionIn(format: BodyFormat): Compression | undefined {
-  return format.kind === 'json' ? format.compression : undefined;
 }

@@ -73,7 +73,8 @@ export class RequestBody implements BodyConsumer {
   /** The bytes that are held in memory. */
   get buffered(): number {
     if (this.#chunks === undefined) return 0;
-    // A body that was sent in one piece has been freed, and its buffer is empty then.
+    // After an HTTP/1.1 connection has written a collected body to the upstream, it frees the
+    // body's memory with `freeChunk`. The only chunk then has a length of 0.
     if (this.#request.complete && this.#chunks[0]?.length === 0 && this.#chunks.length === 1)
       return 0;
     return this.#request.received + this.#chunks.length * BUFFER_OBJECT_BYTES;

@@ -69,6 +69,16 @@ export type BodyFormat =
   | { readonly kind: 'url-encoded' }
   | { readonly kind: 'multipart'; readonly boundary: Boundary };
 
+/** What limits read of a body, and how it is encoded. */
+export interface BodyParsing {
+  readonly needed: NeededBody;
+  readonly format: BodyFormat;
+  /** The largest body that is read, before and after its decompression. */
+  readonly maxBytes: number;
+  /** Whether the body belongs to an LLM call. Only such a body is ever decompressed. */
+  readonly isLlmCall: boolean;
+}
+
 /**
  * Returns the format of a request body, or undefined if limits cannot read it.
  *
