@@ -15,7 +15,7 @@
  * - An address begins no more fast bodies at the same time than the memory could hold in full. Its
  *   other bodies count only with the bytes that have arrived, whatever size they announce.
  * - A body that arrives slowly, or that waits in the queue of a limit, delays only its own address.
- * - A body that has stalled delays nobody. It counts again when it gets its next step, so stalled
+ * - A body that has stalled delays no client. It counts again only with its next step, so stalled
  *   bodies that continue together cannot wait for each other.
  *
  * If the memory overflows with bodies that do not count, `ConnectionMemory` evicts the client that

@@ -13,7 +13,7 @@ interface PlainBodyReader {
   readonly maxBytes: number;
   /** If it returns false, the work ends, and the reader gets no additional calls. */
   isWanted(): boolean;
-  /** Gets the steps that join the plain body, or the reason why there is no plain body. */
+  /** Gets the steps that join the plain body, or the error of the decompression. */
   done(result: Steps<Buffer> | HttpError): void;
 }
 
