@@ -55,7 +55,9 @@ function explain(
 ): { code: InvalidRequest['code']; advice: string } {
   if (error === HTTP_ERRORS.bodyTooLarge) {
     const expansion = `, and expand to at most ${MAX_EXPANSION} times its compressed size`;
-    const advice = `The body may have at most ${MAX_SIZE}${wasCompressed ? expansion : ''}.`;
+    const advice =
+      `The body may have at most ${MAX_SIZE}${wasCompressed ? expansion : ''}. ` +
+      "Upload larger files through the provider's Files API.";
     return { code: 'body_too_large', advice };
   }
   if (error === HTTP_ERRORS.mediaType) {
