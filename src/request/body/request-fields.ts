@@ -134,11 +134,20 @@ export function readFields(
   return readJson(content, needed);
 }
 
+/** The requests of a route share their paths. The tree for an LLM call takes over 10 kB. */
+const jsonPaths = new WeakMap<readonly string[], JsonPaths>();
+
+function jsonPathsOf(paths: readonly string[]): JsonPaths {
+  const known = jsonPaths.get(paths) ?? new JsonPaths(paths);
+  jsonPaths.set(paths, known);
+  return known;
+}
+
 function* readJson(
   content: Buffer,
   { paths, keyAndConditionPaths, conditionPaths = [], needsFiles, signs }: NeededBody,
 ): Steps<RequestFields | undefined> {
-  const json = new JsonFields(new JsonPaths(paths));
+  const json = new JsonFields(jsonPathsOf(paths));
   if (signs !== undefined) json.lookFor(signs);
   const collected = new Map(conditionPaths.map((path) => [path, json.collect(path)]));
   for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
