@@ -2,12 +2,12 @@
  * The list prices of LLM providers, from the data that ships with `@pydantic/genai-prices`. The
  * package is only loaded if a limit counts money. It never downloads prices, because nothing calls
  * its `updatePrices`.
- *
- * Results are not cached: clients choose the names, and some prices depend on the time of day.
  */
 import assert from 'node:assert/strict';
 import type * as Catalog from '@pydantic/genai-prices';
 import type { ModelInfo, ModelPrice, PriceCalculation, PriceOptions } from '@pydantic/genai-prices';
+import { BoundedCache } from '../../base/bounded-cache.ts';
+import { systemClock } from '../../base/clock.ts';
 import type { Config } from '../../config/config.ts';
 import { extrasOf, usageOf } from './catalog-usage.ts';
 import type { Extras, Tokens, Work } from './llm/tokens.ts';
@@ -62,7 +62,17 @@ const NEEDED_PRICES = Object.entries({
 /** Google bills a call of these models as one search, however many queries it has made. */
 const ONE_SEARCH_PER_CALL = /^gemini-[12]\./;
 
+/** Clients choose the names of models, so only this many are remembered. */
+const MAX_RECENT_MODELS = 100;
+
 let catalog: typeof Catalog | undefined;
+/**
+ * The models that were found in one second. A search takes as long as forwarding a request. Some
+ * prices depend on the time, which the catalog reads from the system. They change at whole seconds.
+ */
+let recent:
+  | { readonly second: number; readonly models: BoundedCache<string, ListedModel> }
+  | undefined;
 
 /** Loads the catalog if a limit needs it. Call it before the configuration handles requests. */
 export async function loadPriceCatalog({ limits }: Pick<Config, 'limits'>): Promise<void> {
@@ -76,6 +86,16 @@ export async function loadPriceCatalog({ limits }: Pick<Config, 'limits'>): Prom
 
 /** Finds a model with its current prices. Returns `undefined` unless it has a price for tokens. */
 export function findListedModel(name: string, provider?: string): ListedModel | undefined {
+  const second = Math.floor(systemClock.now() / 1_000);
+  if (recent?.second !== second) recent = { second, models: new BoundedCache(MAX_RECENT_MODELS) };
+
+  const key = `${provider} ${name}`;
+  const model = recent.models.get(key) ?? searchCatalog(name, provider);
+  if (model !== undefined) recent.models.set(key, model);
+  return model;
+}
+
+function searchCatalog(name: string, provider: string | undefined): ListedModel | undefined {
   for (const providerId of providersToSearch(name, provider)) {
     const options = providerId === undefined ? {} : { providerId };
     const found = lookUp(name, options);

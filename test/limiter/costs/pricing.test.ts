@@ -4,6 +4,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { calcPrice, findProvider } from '@pydantic/genai-prices';
 import lock from '../../../package-lock.json' with { type: 'json' };
+import { systemClock } from '../../../src/base/clock.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
 import { PRICE_PROVIDERS } from '../../../src/config/schema/cost.ts';
 import { loadPriceCatalog } from '../../../src/limiter/costs/price-catalog.ts';
@@ -134,4 +135,15 @@ test('the documentation states the version of the prices', () => {
   const { version } = lock.packages['node_modules/@pydantic/genai-prices'];
   const page = readFileSync(new URL('../../../docs/reference/costs.md', import.meta.url), 'utf8');
   assert.ok(page.includes(`genai-prices ${version}, of`), 'update its version and date');
+});
+
+test('a price that depends on the time of day changes on time', async (t) => {
+  const pricing = await pricingWith();
+  t.mock.timers.enable({ apis: ['Date'], now: Date.parse('2025-06-01T00:29:59.999Z') });
+  t.mock.method(systemClock, 'now', () => Date.now());
+  const inputPrice = (): number => priceOf(pricing, 'deepseek-chat').unitsOf(ONE_INPUT_TOKEN);
+
+  assert.equal(inputPrice(), 0.135);
+  t.mock.timers.tick(1);
+  assert.equal(inputPrice(), 0.27);
 });

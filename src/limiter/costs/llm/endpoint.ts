@@ -21,6 +21,9 @@ const PLAIN_PATH = /^[\w/.:@-]{1,512}$/;
 /** The list of models, or one model. Without the version, the path is common in other APIs. */
 const MODELS_PATH = /\/(?:v1|v1beta|openai)\/models(?:\/[^/]+)?$/;
 
+/** The last result of {@link endpointOf}, which is asked about ten times for each call. */
+let last: { readonly path: string; readonly endpoint: Endpoint } | undefined;
+
 /** Whether only LLM APIs have the path of a request, so that its sender is an LLM client. */
 export function hasDistinctiveLlmPath(request: LimitedRequest): boolean {
   if (request.method !== 'POST') {
@@ -63,7 +66,11 @@ export function isKnownAndMetered(endpoint: Endpoint): boolean {
 /** Returns the endpoint of a POST request. */
 export function endpointOf(request: LimitedRequest): Endpoint {
   const path = request.upstreamPath ?? request.path;
-  return freeEndpointAt(path) ?? costlyEndpointAt(lenientPath(path)) ?? OTHER_ENDPOINT;
+  if (last?.path !== path) {
+    const endpoint = freeEndpointAt(path) ?? costlyEndpointAt(lenientPath(path)) ?? OTHER_ENDPOINT;
+    last = { path, endpoint };
+  }
+  return last.endpoint;
 }
 
 /** Returns the model that the path of a request names, if its endpoint has the model there. */
