@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { BoundedCache } from '../../base/bounded-cache.ts';
 import { detached } from '../../base/text/detached.ts';
+import { TransientMap } from '../../base/transient-map.ts';
 import type { FlowEntry, FlowKind } from './flow.ts';
 import { byEviction, byService, Flow, stepsBelow } from './flow.ts';
 import { Heap } from './heap.ts';
@@ -56,7 +57,7 @@ interface CounterFlows<Entry extends FlowEntry> {
  * most once. Apart from requests, only bounded caches of clients take memory.
  */
 export class FlowScheduler<Entry extends FlowEntry> {
-  readonly #counters = new Map<string, CounterFlows<Entry>>();
+  readonly #counters = new TransientMap<string, CounterFlows<Entry>>();
   /** The flow of each entry, by its state. */
   readonly #flowOf = {
     queued: new Map<Entry, Flow<Entry>>(),
