@@ -139,11 +139,13 @@ test('the documentation states the version of the prices', () => {
 
 test('a price that depends on the time of day changes on time', async (t) => {
   const pricing = await pricingWith();
-  t.mock.timers.enable({ apis: ['Date'], now: Date.parse('2025-06-01T00:29:59.999Z') });
-  t.mock.method(systemClock, 'now', () => Date.now());
+  let now = Date.parse('2025-06-01T00:29:59.999Z');
+  t.mock.timers.enable({ apis: ['Date'], now });
+  t.mock.method(systemClock, 'now', () => now);
   const inputPrice = (): number => priceOf(pricing, 'deepseek-chat').unitsOf(ONE_INPUT_TOKEN);
 
   assert.equal(inputPrice(), 0.135);
-  t.mock.timers.tick(1);
+  now += 1;
+  t.mock.timers.setTime(now);
   assert.equal(inputPrice(), 0.27);
 });
