@@ -256,6 +256,16 @@ describe('a call that finds the rest of its budget reserved', () => {
     assert.equal(denialOf(fleet.call({}, 1)).retryAfter, 1);
   });
 
+  it('is logged with the rate `reserved`, unlike a call whose budget is spent', () => {
+    const fleet = new Fleet({ wait: 0 });
+    const loggedRate = () => fleet.call({}, 1).decision?.keys?.[0]?.explain?.().rate;
+    const running = reserveAll(fleet);
+    assert.equal(loggedRate(), 'reserved');
+
+    answer(running, 1_000_000);
+    assert.match(String(loggedRate()), /^\$50\/1mo/);
+  });
+
   it('does not wait for a rate that is spent, even if that rate soon has room', () => {
     const fleet = new Fleet({ rate: '$1/10s' });
     answer(fleet.call(), 100_000);

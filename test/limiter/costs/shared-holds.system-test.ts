@@ -8,7 +8,7 @@ import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startPeerFleet } from '../../support/instances/peer-fleet.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -174,6 +174,31 @@ describe('a shared budget', { concurrency: 2 }, () => {
     await untilCalls(provider, [survivor], { running: 5, waiting: 0 });
     provider.answer(300);
     assert.equal(countOf(await replies, 200), 5);
+  });
+
+  it('shows an operator how much of it is reserved', async () => {
+    await using stack = new AsyncDisposableStack();
+    const provider = await startProvider();
+    const app = stack.use(await startInProcess(settingsOf(provider)));
+    stack.use(provider.upstream);
+    const quota = async (): Promise<string> =>
+      (await runSluice(['quota', 'sk-ada', '--admin', `127.0.0.1:${app.adminPort}`])).stdout;
+
+    const first = startCalls([app], 1, 'sk-ada');
+    await untilCalls(provider, [app], { running: 1, waiting: 0 });
+    provider.answer(LONG_ANSWER);
+    await first;
+    const withoutCalls = await quota();
+
+    const second = startCalls([app], 1, 'sk-ada');
+    await untilCalls(provider, [app], { running: 1, waiting: 0 });
+    const withCall = await quota();
+    provider.answer(0);
+    await second;
+
+    assert.match(withoutCalls, /\$38 of \$50 left/);
+    assert.doesNotMatch(withoutCalls, /reserved/);
+    assert.match(withCall, /\$38 of \$50 left \(.*\), \$12[.\d]* of it reserved/);
   });
 
   for (const [name, deploy] of [
