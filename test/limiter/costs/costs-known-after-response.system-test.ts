@@ -139,7 +139,8 @@ describe('costs that are known after the response', () => {
     assert.ok(server.tokens <= 21_400, `${server.tokens} tokens`);
   });
 
-  it('a killed instance: its streams stay charged until the window ends', async () => {
+  // Windows of an hour or more have holds, which end by themselves: see `holds.system-test.ts`.
+  it('a killed instance: its streams stay charged until a short window ends', async () => {
     await using stack = new AsyncDisposableStack();
     const killed = Promise.withResolvers<void>();
     const server = stack.use(
@@ -150,7 +151,7 @@ describe('costs that are known after the response', () => {
     );
     const limit = { key: 'global', cost: 'llm-tokens', reserve: 'max' };
     const settings = config(server.url, 'killed', {
-      hour: { ...limit, rate: '10000/1h' },
+      minutes: { ...limit, rate: '10000/30m' },
       short: { ...limit, rate: '10000/2s' },
     });
     const victim = stack.use(await startAsChildProcess({ config: settings }));
