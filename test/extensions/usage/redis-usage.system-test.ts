@@ -131,7 +131,7 @@ async function play(seed: number) {
   const reader = start('reader');
   const found = addUp(await reader.read(TOTAL, 'model'));
   assert.deepEqual(addUp(withoutModels(found.values())), addUp(await reader.read(TOTAL)));
-  const isMarked = (await reader.completeness()).incompleteSince(TOTAL, PERIOD) !== undefined;
+  const isMarked = (await reader.completeness()).gapIn(TOTAL, PERIOD) !== undefined;
   return { expected, found, isMarked, hasLosses, hasRestarts };
 }
 
@@ -169,7 +169,7 @@ test('a limit that is used during each call does not hold back the usage of anot
 
   await busy.stop();
   assert.deepEqual([...(await reader.read(TOTAL))], [used('key', 101)]);
-  assert.equal((await reader.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+  assert.equal((await reader.completeness()).gapIn(TOTAL, PERIOD), undefined);
 });
 
 test('no key is missing if some are used while all are read', async () => {
@@ -234,7 +234,7 @@ test('an evicted period is incomplete, whether it is read or written next', asyn
     if (isWritten) second.add(TOTAL, used('key', 1));
     await second.stop();
     await second.read(TOTAL);
-    assert.notEqual((await second.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+    assert.notEqual((await second.completeness()).gapIn(TOTAL, PERIOD), undefined);
   }
 });
 
@@ -251,7 +251,7 @@ test('the eviction of any one set marks the period, and counts nothing twice', a
     const rows = [...(await usage.read(TOTAL, 'model'))];
     assert.deepEqual(withoutModels(rows), [...(await usage.read(TOTAL))]);
     assert.ok(rows.every((row) => row.units === 5 && row.estimatedUnits <= 7));
-    assert.notEqual((await usage.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+    assert.notEqual((await usage.completeness()).gapIn(TOTAL, PERIOD), undefined);
   }
 });
 
@@ -267,7 +267,7 @@ test('invented models are bounded for each key, and take nothing from any total'
   assert.equal(rows.filter(({ key }) => key === 'inventor').length, 101);
   assert.deepEqual(addUp(rows).get('inventor '), used('inventor', 100));
   assert.deepEqual(addUp(rows).get('honest small'), used('honest', 0, 'small', 9));
-  assert.equal((await a.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+  assert.equal((await a.completeness()).gapIn(TOTAL, PERIOD), undefined);
 });
 
 test('usage that was stored without estimates and models stays readable', async () => {
@@ -284,7 +284,7 @@ test('usage that was stored without estimates and models stays readable', async 
 
   const rows = [...(await usage.read(TOTAL, 'model'))];
   assert.deepEqual(rows, [used('key', 2, 'small'), used('key', 40)]);
-  assert.equal((await usage.completeness()).incompleteSince(TOTAL, PERIOD), undefined);
+  assert.equal((await usage.completeness()).gapIn(TOTAL, PERIOD), undefined);
 });
 
 test('a rollback marks neither earlier nor later periods', async () => {
@@ -294,7 +294,7 @@ test('a rollback marks neither earlier nor later periods', async () => {
   data.undoSince(clock.now() - 2_000);
   const completeness = await usage.completeness();
   const marks = [{ start: 0, end: PERIOD.start }, PERIOD, { start: PERIOD.end, end: Infinity }].map(
-    (period) => completeness.incompleteSince('any', period),
+    (period) => completeness.gapIn('any', period),
   );
   assert.deepEqual(marks, [undefined, clock.now(), undefined]);
 });

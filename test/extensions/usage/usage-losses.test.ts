@@ -44,7 +44,7 @@ async function setUp() {
 }
 
 async function isIncomplete({ usage }: { readonly usage: RedisUsage }): Promise<boolean> {
-  return (await usage.completeness()).incompleteSince(NAME, PERIOD) !== undefined;
+  return (await usage.completeness()).gapIn(NAME, PERIOD) !== undefined;
 }
 
 describe('usage after a handover', () => {

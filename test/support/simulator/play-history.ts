@@ -610,7 +610,7 @@ class Player {
     this.#usage = {
       rows: totals.flatMap((rows) => Array.from(rows, ({ key, units }) => [key, units] as const)),
       isIncomplete: [...byName].some(([total, period]) => {
-        return losses.incompleteSince(total, period) !== undefined;
+        return losses.gapIn(total, period) !== undefined;
       }),
     };
   }
