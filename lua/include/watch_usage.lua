@@ -2,6 +2,7 @@
 -- too.
 --- @include "server_run"
 --- @include "server_time"
+--- @include "unaccounted_usage"
 
 -- A month is kept for 100 days after its end.
 local LOSS_LIFETIME_MS = 132 * 24 * 60 * 60 * 1000
@@ -9,6 +10,9 @@ local RUN_ID_LENGTH = 40
 -- The score of a process that has not acknowledged the new server yet.
 local PENDING = 0
 local TTLS_UNTIL_DEADLINE = 2
+local MAX_SILENT_PER_CALL = 100
+-- The age of the unsent usage of a process that has none, and will get none.
+local SIGNED_OFF = -1
 
 -- Stores the run of the server. Returns the time of the previous call if another server has taken
 -- over since then without continuing its AOF.
@@ -52,21 +56,36 @@ local function suspect_loss(suspected_key, processes_key, from, to, ttl_ms)
   return #processes
 end
 
--- Notes that a process is live or has ended. A process stays pending until it acknowledges this
--- server.
-local function register(processes_key, process, ttl_ms, acknowledged_run)
+-- Notes the call of a process, or removes it if `called_at` is false. A process stays pending until
+-- it acknowledges this server.
+local function register(processes_key, process, called_at, acknowledged_run)
   local is_pending = tonumber(redis.call('ZSCORE', processes_key, process) or -1) == PENDING
   if is_pending and acknowledged_run ~= server_run().id then
     return
   end
 
-  if ttl_ms == 0 then
+  if called_at then
+    redis.call('ZADD', processes_key, called_at, process)
+  else
     redis.call('ZREM', processes_key, process)
-    return
   end
-  local now = server_time()
-  redis.call('ZADD', processes_key, now, process)
-  redis.call('ZREMRANGEBYSCORE', processes_key, PENDING + 1, now - ttl_ms)
+end
+
+-- Moves the processes that have fallen silent to the unaccounted ones. While a process is pending,
+-- that waits, which takes two TTLs at most.
+local function find_silent(processes_key, unaccounted_key, now, server_now, ttl_ms)
+  for _ = 1, MAX_SILENT_PER_CALL do
+    local oldest = redis.call('ZRANGE', processes_key, 0, 0, 'WITHSCORES')
+    local called_at = tonumber(oldest[2] or PENDING)
+    local silent_ms = server_now - called_at
+    if called_at == PENDING or silent_ms < ttl_ms then
+      return
+    end
+
+    -- At its last call, the unsent usage of the process was up to one TTL old.
+    add_unaccounted(unaccounted_key, oldest[1], now - silent_ms - ttl_ms, now)
+    redis.call('ZREM', processes_key, oldest[1])
+  end
 end
 
 -- Returns 'cleared', 'open' or 'unacknowledged' for a suspected loss that has had pending
@@ -87,12 +106,14 @@ local function watch_usage(keys_before, arguments_before)
   local since_key = KEYS[keys_before + 3]
   local server_key = KEYS[keys_before + 4]
   local suspected_key = KEYS[keys_before + 5]
+  local unaccounted_key = KEYS[keys_before + 6]
   local process = ARGV[arguments_before + 1]
   local now = tonumber(ARGV[arguments_before + 2])
   local ttl_ms = tonumber(ARGV[arguments_before + 3])
   local acknowledged_run = ARGV[arguments_before + 4]
   local known_since = tonumber(ARGV[arguments_before + 5])
   local known_losses = tonumber(ARGV[arguments_before + 6])
+  local unsent_ms = tonumber(ARGV[arguments_before + 7])
 
   -- A full Redis accepts this write, and then all other writes of the script.
   redis.call('ZREMRANGEBYSCORE', losses_key, '-inf', now - LOSS_LIFETIME_MS)
@@ -107,7 +128,7 @@ local function watch_usage(keys_before, arguments_before)
   end
   local finding = stored_since == 0 and 'new' or ''
 
-  for at = arguments_before + 7, #ARGV, 2 do
+  for at = arguments_before + 8, #ARGV, 2 do
     local noticed_at = tonumber(ARGV[at + 1])
     local stored_at = tonumber(redis.call('ZSCORE', losses_key, ARGV[at]) or noticed_at)
     redis.call('ZADD', losses_key, math.min(noticed_at, stored_at), ARGV[at])
@@ -118,7 +139,16 @@ local function watch_usage(keys_before, arguments_before)
   if intact_until then
     has_pending = suspect_loss(suspected_key, processes_key, intact_until, now, ttl_ms) > 0
   end
-  register(processes_key, process, ttl_ms, acknowledged_run)
+
+  local server_now = server_time()
+  register(processes_key, process, unsent_ms ~= SIGNED_OFF and server_now, acknowledged_run)
+  find_silent(processes_key, unaccounted_key, now, server_now, ttl_ms)
+  if unsent_ms > ttl_ms then
+    add_unaccounted(unaccounted_key, process, now - unsent_ms, now)
+  else
+    clear_unaccounted(unaccounted_key, process)
+  end
+  local unaccounted = unaccounted_span(unaccounted_key, losses_key, now)
 
   local suspected_loss = {}
   local from = redis.call('ZSCORE', suspected_key, 'from')
@@ -138,7 +168,7 @@ local function watch_usage(keys_before, arguments_before)
     end
   end
 
-  local reply = { since, finding, server_run().aof, suspected_loss }
+  local reply = { since, finding, server_run().aof, suspected_loss, unaccounted }
   if finding == 'unacknowledged' or redis.call('ZCARD', losses_key) ~= known_losses then
     reply[#reply + 1] = redis.call('ZRANGE', losses_key, 0, -1, 'WITHSCORES')
   end

@@ -296,7 +296,10 @@ test('a rollback marks neither earlier nor later periods', async () => {
   const marks = [{ start: 0, end: PERIOD.start }, PERIOD, { start: PERIOD.end, end: Infinity }].map(
     (period) => completeness.gapIn('any', period),
   );
-  assert.deepEqual(marks, [undefined, clock.now(), undefined]);
+  assert.deepEqual(
+    marks.map((gap) => gap?.to),
+    [undefined, clock.now(), undefined],
+  );
 });
 
 test('a million invented keys neither fill the memory nor hide the usage of others', async () => {
@@ -374,7 +377,7 @@ test('a process makes no calls while it waits to repeat lost usage', async () =>
     errors: errorLogOf(silentLogger),
     telemetry: silentTelemetry,
     keys: redisKeys('team'),
-    heartbeat: { isRunning: true, live: 10_000, carry: () => {} },
+    heartbeat: { isRunning: true, isServing: true, live: 10_000, carry: () => {} },
     fleet: { random: { ...seededRandom(1), below: (max) => max - 1 }, liveProcesses: () => 10_000 },
   });
   const pass = async (seconds: number): Promise<void> => {

@@ -117,8 +117,8 @@ describe('usage for invoices', () => {
 
   it('is incomplete if a script fails until the shutdown, which is not silent', async () => {
     await using redis = await startRedis();
-    const { usageServer } = redisKeys('sluice');
-    await redis.cli('SET', usageServer, 'another type');
+    const { usagePeriods } = redisKeys('sluice');
+    await redis.cli('SET', usagePeriods, 'another type');
     {
       await using failing = await start(redis);
       await spend(failing, 3);
@@ -128,9 +128,9 @@ describe('usage for invoices', () => {
       assert.match(metrics, /^sluice_store_circuit_state\{state="closed"\} 1$/m);
     }
 
-    await redis.cli('DEL', usageServer);
+    await redis.cli('DEL', usagePeriods);
     await using app = await start(redis);
-    assert.ok((await usageOf(app, 0)).incompleteSince !== undefined);
+    await eventually('it is marked', async () => (await usageOf(app, 0)).incompleteSince);
   });
 
   it('stays complete after a restart with AOF', async () => {

@@ -1,11 +1,11 @@
-/** When a change of the server marks usage, in virtual time, with the shipped scripts. */
+/** When a crash or another server marks usage, in virtual time, with the shipped scripts. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { silentLogger } from '../../../src/base/logger.ts';
-import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import { RedisUsage } from '../../../src/extensions/usage/redis-usage.ts';
 import { NO_USAGE } from '../../../src/extensions/usage/usage-counts.ts';
 import { WATERMARK_LIFETIME_MS } from '../../../src/redis/loss-detection/loss-status.ts';
+import { loadScript } from '../../../src/redis/lua-script.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 import { KEYS, WatermarkedRedis, watermarksOn } from '../../support/stand-ins/watermarked-redis.ts';
 
@@ -15,11 +15,15 @@ const ONE_UNIT = { ...NO_USAGE, key: 'key', model: '', units: 1 };
 /** Longer than a suspected loss waits for pending processes. */
 const SETTLED_SECONDS = 15;
 
-/** Starts a process that can be cut off from Redis, or crash. */
+/** Starts a process that can be cut off from Redis, crash, or have only its usage refused. */
 function start(redis: WatermarkedRedis, instance: string) {
-  const link = { isUp: true };
-  const runner: WatermarkedRedis['run'] = (...call) =>
-    link.isUp ? redis.run(...call) : Promise.reject(new Error('cut off'));
+  const link = { isUp: true, refusesUsage: false };
+  const reports = { count: 0 };
+  const runner: WatermarkedRedis['run'] = (script, ...call) => {
+    const isRefused = link.refusesUsage && script === loadScript('usage_add');
+    if (!link.isUp || isRefused) return Promise.reject(new Error('cut off'));
+    return redis.run(script, ...call);
+  };
   const connection = { clock: redis.clock, runner: { ...redis, run: runner } };
   const usage = new RedisUsage({
     ...connection,
@@ -28,10 +32,10 @@ function start(redis: WatermarkedRedis, instance: string) {
     instance,
     logger: silentLogger,
     errors: errorLogOf(silentLogger),
-    telemetry: silentTelemetry,
+    telemetry: { usageLost: () => reports.count++ },
   });
   usage.add(NAME, ONE_UNIT);
-  return { usage, link };
+  return { usage, link, reports };
 }
 
 /** Returns a Redis with two processes that have stored usage. */
@@ -47,6 +51,118 @@ async function isIncomplete({ usage }: { readonly usage: RedisUsage }): Promise<
   return (await usage.completeness()).gapIn(NAME, PERIOD) !== undefined;
 }
 
+describe('a process that does not account for its usage', () => {
+  const gapOf = async ({ usage }: { usage: RedisUsage }) =>
+    (await usage.completeness()).gapIn(NAME, PERIOD);
+
+  it('marks the time around its crash, permanently, and is reported once', async () => {
+    const { redis, a, b } = await setUp();
+    await redis.pass(60);
+    const crashedAt = redis.clock.now();
+    b.link.isUp = false;
+    await redis.pass(30);
+
+    const gap = await gapOf(a);
+    assert.ok(gap);
+    assert.ok(crashedAt - 10_000 < gap.from && gap.from < crashedAt - 1_000, `${gap.from}`);
+    assert.ok(crashedAt < gap.to && gap.to < crashedAt + 10_000, `${gap.to}`);
+    const next = { start: PERIOD.end, end: Infinity };
+    assert.equal(a.usage.knownCompleteness.gapIn('next', next), undefined);
+
+    await redis.pass(3_700);
+    const later = start(redis, 'later');
+    assert.deepEqual(await gapOf(later), gap);
+    assert.deepEqual([a.reports.count, later.reports.count], [1, 0]);
+  });
+
+  it('is noticed by its successor if it was the only process', async () => {
+    const { redis, a, b } = await setUp();
+    await b.usage.stop();
+    a.link.isUp = false;
+    await redis.pass(SETTLED_SECONDS);
+    const successor = start(redis, 'successor');
+    assert.equal(await isIncomplete(successor), true);
+    await redis.pass(SETTLED_SECONDS);
+    assert.equal(successor.reports.count, 1);
+  });
+
+  it('marks a whole outage in which it has stopped', async () => {
+    const { redis, a, b } = await setUp();
+    const outageAt = redis.clock.now();
+    a.link.isUp = b.link.isUp = false;
+    await redis.pass(100);
+    b.usage.add(NAME, ONE_UNIT);
+    await b.usage.stop();
+    const stoppedAt = redis.clock.now();
+    a.link.isUp = true;
+    await redis.pass(SETTLED_SECONDS);
+
+    const gap = await gapOf(a);
+    assert.ok(gap && gap.from <= outageAt && stoppedAt <= gap.to);
+  });
+
+  it('leaves no mark once it has returned and delivered', async () => {
+    const { redis, a, b } = await setUp();
+    b.link.isUp = false;
+    b.usage.add(NAME, ONE_UNIT);
+    await redis.pass(600);
+    assert.equal(await isIncomplete(a), true);
+
+    b.link.isUp = true;
+    await redis.pass(3);
+    assert.equal(await isIncomplete(a), false);
+  });
+
+  it('raises no alarm after an outage of hours that all processes have survived', async () => {
+    const { redis, a, b } = await setUp();
+    a.link.isUp = b.link.isUp = false;
+    b.usage.add(NAME, ONE_UNIT);
+    await redis.pass(2 * 3_600);
+    a.link.isUp = b.link.isUp = true;
+    await redis.pass(SETTLED_SECONDS);
+    assert.equal(await isIncomplete(a), false);
+    assert.deepEqual([a.reports.count, b.reports.count], [0, 0]);
+  });
+
+  it('marks the time since its oldest unit while Redis refuses only its usage', async () => {
+    const { redis, a, b } = await setUp();
+    await redis.pass(60);
+    b.link.refusesUsage = true;
+    b.usage.add(NAME, ONE_UNIT);
+    const usedAt = redis.clock.now();
+    await redis.pass(60);
+    assert.equal((await gapOf(a))?.from, usedAt);
+
+    await b.usage.stop();
+    await redis.pass(SETTLED_SECONDS);
+    assert.equal((await gapOf(a))?.from, usedAt);
+  });
+
+  it('is not one that is busy, or has signed off', async () => {
+    const { redis, a, b } = await setUp();
+    for (let second = 0; second < SETTLED_SECONDS; second++) {
+      b.usage.add(NAME, ONE_UNIT);
+      await redis.pass(1);
+      assert.equal(await isIncomplete(a), false);
+    }
+    assert.equal(await b.usage.signOff(), true);
+    await redis.pass(2);
+    b.link.isUp = false;
+    await redis.pass(SETTLED_SECONDS);
+    assert.equal(await isIncomplete(a), false);
+  });
+
+  it('can be one that has served again after it signed off', async () => {
+    const { redis, a, b } = await setUp();
+    await b.usage.signOff();
+    b.usage.add(NAME, ONE_UNIT);
+    await redis.pass(2);
+    b.link.isUp = false;
+    await redis.pass(SETTLED_SECONDS);
+    assert.equal(await isIncomplete(a), true);
+  });
+});
+
 describe('usage after a handover', () => {
   it('is suspected to be lost until every process has returned', async () => {
     const { redis, a } = await setUp();
@@ -60,10 +176,8 @@ describe('usage after a handover', () => {
     assert.equal(await isIncomplete(a), false);
   });
 
-  it('waits neither for a process that has stopped nor for one that crashed long ago', async () => {
+  it('waits for no process that has stopped', async () => {
     const { redis, a, b } = await setUp();
-    start(redis, 'crashed').link.isUp = false;
-    await redis.pass(SETTLED_SECONDS);
     await b.usage.stop();
     redis.promoteReplica();
     await redis.pass(2);
@@ -112,9 +226,8 @@ describe('usage without a handover', () => {
     assert.equal(await isIncomplete(a), true);
   });
 
-  it('stays complete after a restart with AOF, even if a process has just crashed', async () => {
-    const { redis, a, b } = await setUp();
-    b.link.isUp = false;
+  it('stays complete after a restart with AOF', async () => {
+    const { redis, a } = await setUp();
     redis.restart();
     assert.equal(await isIncomplete(a), false);
     await redis.pass(SETTLED_SECONDS);

@@ -803,7 +803,7 @@ tests:
           - exp_labels: { severity: warning, job: new }
             exp_annotations:
               summary: The billing usage recorded by new is incomplete
-              description: Redis may have lost usage data, so invoices may be too low. In the usage list, the incompleteSince field marks the affected rows.
+              description: A process has crashed or Redis has lost data, so invoices may be too low. In the usage list, the incompleteSince field marks the affected rows.
       - { eval_time: 90m, alertname: SluiceUsageLost, exp_alerts: [] }
       - eval_time: 102m
         alertname: SluiceUsageLost
@@ -811,7 +811,7 @@ tests:
           - exp_labels: { severity: warning, job: old }
             exp_annotations:
               summary: The billing usage recorded by old is incomplete
-              description: Redis may have lost usage data, so invoices may be too low. In the usage list, the incompleteSince field marks the affected rows.
+              description: A process has crashed or Redis has lost data, so invoices may be too low. In the usage list, the incompleteSince field marks the affected rows.
       - { eval_time: 170m, alertname: SluiceUsageLost, exp_alerts: [] }
 
   - name: a planned failover of Redis raises no alert

@@ -139,7 +139,7 @@ describe('costs that are known after the response', () => {
     assert.ok(server.tokens <= 21_400, `${server.tokens} tokens`);
   });
 
-  // Windows of an hour or more have holds, which end by themselves: see `holds.system-test.ts`.
+  // Windows of an hour or more have holds, which end by themselves: see `holds.test.ts`.
   it('a killed instance: its streams stay charged until a short window ends', async () => {
     await using stack = new AsyncDisposableStack();
     const killed = Promise.withResolvers<void>();
