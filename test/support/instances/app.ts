@@ -70,13 +70,14 @@ export async function startInProcess(
     logs,
   });
   let stopping: Promise<unknown> | undefined;
-  const stop = async (): Promise<void> => {
-    stopping ??= stopWithoutTimeout(config, () => app.stop());
+  const stop = async (waitsForRedis = true): Promise<void> => {
+    stopping ??= stopWithoutTimeout(config, () => app.stop({ waitsForRedis }));
     await stopping;
   };
   const dispose = async (): Promise<void> => {
     try {
-      await stop();
+      // Many tests end during an outage.
+      await stop(false);
     } finally {
       logs.close();
       rmSync(folder, { recursive: true, force: true });
@@ -95,7 +96,7 @@ export async function startInProcess(
         logs.flush();
         return readFileSync(logFile, 'utf8');
       },
-      stop,
+      stop: () => stop(),
       [Symbol.asyncDispose]: dispose,
     };
   } catch (error) {

@@ -23,6 +23,7 @@ export const MAIN_FILE = process.env['SLUICE_TEST_BUNDLE'] ?? FROM_SOURCES[1];
 /** `sluice 0.1.0 listening on http://127.0.0.1:8080, admin on http://127.0.0.1:9088` */
 const GREETING = /^sluice \S+ listening on .*, admin on .*\n/m;
 const LISTENER_URL = /https?:\/\/(?:\[[0-9a-f:.]+\]|[\w.-]+):\d+|unix:[^,]+/g;
+const WAITING_FOR_REDIS = 'shutdown: waiting for Redis';
 /** The lines that follow the greeting if Sluice runs without an upstream. */
 const DEMO_HINT = /^demo: .*\n.*\nTo protect your own service: .*\n/m;
 
@@ -131,6 +132,11 @@ export async function startAsChildProcess(options: ChildProcessOptions): Promise
         await end(child, 'SIGKILL');
       },
       [Symbol.asyncDispose]: async () => {
+        // Many tests end during an outage.
+        const skipWait = (): void => {
+          if (output.stdout.includes(WAITING_FOR_REDIS)) child.kill('SIGKILL');
+        };
+        child.stdout?.on('data', skipWait);
         await dispose();
       },
     };

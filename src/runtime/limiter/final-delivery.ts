@@ -1,0 +1,36 @@
+/**
+ * Keeps a stopping process until Redis has its counts and usage. Nobody else knows them, and most
+ * outages, such as a failover, are shorter than the time that a shutdown may take.
+ */
+import type { Clock } from '../../base/clock.ts';
+import { sleep } from '../../base/clock.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { InstanceLimiter } from './instance-limiter.ts';
+
+const RETRY_MS = 250;
+
+/**
+ * Resolves with true when Redis has everything, or with false at the monotonic time `deadline`. A
+ * process that counts usage also waits to sign off, because its end would look like a crash.
+ */
+export async function deliverBeforeEnd(
+  { sharing, usage }: Pick<InstanceLimiter, 'sharing' | 'usage'>,
+  deadline: number,
+  { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
+): Promise<boolean> {
+  const isDelivered = async (): Promise<boolean> => {
+    const hasSignedOff = (await usage?.signOff()) ?? true;
+    return hasSignedOff && sharing.redis?.strategy.hasUnsentCounts !== true;
+  };
+  const hasTime = (): boolean => clock.monotonic() + RETRY_MS < deadline;
+  if (!hasTime()) return false;
+  if (await isDelivered()) return true;
+
+  const secondsLeft = Math.round((deadline - clock.monotonic()) / 1_000);
+  logger.warn({ secondsLeft }, 'shutdown: waiting for Redis to receive counts and usage');
+  while (hasTime()) {
+    await sleep(clock, RETRY_MS);
+    if (await isDelivered()) return true;
+  }
+  return false;
+}
