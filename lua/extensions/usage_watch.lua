@@ -2,7 +2,7 @@
 Exchanges the known losses of usage with a process, and tracks what may become a loss. A process
 calls this script before it sends or reports usage, and each of its heartbeats does the same.
 
-A process is unaccounted for if it falls silent without signing off, or cannot store its usage. It
+A process is unaccounted for if it stops calling without signing off, or cannot store its usage. It
 may have crashed, or only be cut off, so it clears its entry when it has delivered its usage. An
 outage thus leaves no mark. Entries that stay for an hour are recorded as a loss.
 

@@ -20,7 +20,7 @@ local function clear_unaccounted(unaccounted_key, process)
 end
 
 -- Returns the first and the last time of all entries, or nothing if there are none. Entries that
--- nobody has cleared in time become one loss instead.
+-- were not cleared in time become one loss instead.
 local function unaccounted_span(unaccounted_key, losses_key, now)
   local from = redis.call('ZRANGE', unaccounted_key, 0, 0, 'WITHSCORES')[2]
   if from == nil then

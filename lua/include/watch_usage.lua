@@ -71,8 +71,8 @@ local function register(processes_key, process, called_at, acknowledged_run)
   end
 end
 
--- Moves the processes that have fallen silent to the unaccounted ones. While a process is pending,
--- that waits, which takes two TTLs at most.
+-- Moves the processes that have stopped calling to the unaccounted ones. While a process is
+-- pending, that waits, which takes two TTLs at most.
 local function find_silent(processes_key, unaccounted_key, now, server_now, ttl_ms)
   for _ = 1, MAX_SILENT_PER_CALL do
     local oldest = redis.call('ZRANGE', processes_key, 0, 0, 'WITHSCORES')

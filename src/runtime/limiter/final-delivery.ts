@@ -1,6 +1,6 @@
 /**
- * Keeps a stopping process until Redis has its counts and usage. Nobody else knows them, and most
- * outages, such as a failover, are shorter than the time that a shutdown may take.
+ * Keeps a stopping process until Redis has its counts and usage. No other process knows them, and
+ * most outages, such as a failover, are shorter than the time that a shutdown may take.
  */
 import type { Clock } from '../../base/clock.ts';
 import { sleep } from '../../base/clock.ts';
