@@ -49,17 +49,30 @@ const Cursor = Type.Optional(Type.String());
 export const PageQuery = Type.Object({ after: Cursor }, closed);
 
 /** What a page of a list has in addition to its records. */
-export const PageEnd = Type.Object({
-  next: Cursor,
-  warning: Type.Optional(
-    Type.String({ description: 'Present if the instance has not loaded its records yet.' }),
-  ),
-});
+export const PageEnd = Type.Object({ next: Cursor });
 
-/** Returns the warning for a list that would otherwise look complete. */
-export function warningOfList({ records }: AdminDeps): string | undefined {
-  if (!records.awaitsFirstSync) return undefined;
-  return 'the list may be incomplete, because this instance has not loaded its records yet';
+/** This cursor sorts after the IDs of all clients. */
+const AFTER_ALL_CLIENTS = '~';
+
+/** @throws ProblemError 503 if any record may still be missing */
+export function requireRecords({ records }: AdminDeps): void {
+  if (!records.awaitsFirstSync) return;
+
+  throw new ProblemError({
+    status: 503,
+    detail: 'this instance has not loaded its records yet',
+    hint: 'try again, or check its connection to Redis or to its peers',
+  });
+}
+
+/**
+ * Refuses a page of clients that may be incomplete. The page after all clients is always empty.
+ * `sluice block` requests it to recognize Sluice, and must work before the records are loaded.
+ *
+ * @throws ProblemError 503 if a record of the page may still be missing
+ */
+export function requireClientsAfter(after: string, deps: AdminDeps): void {
+  if (after !== AFTER_ALL_CLIENTS) requireRecords(deps);
 }
 
 /**

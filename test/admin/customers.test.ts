@@ -118,15 +118,24 @@ it('an instance says that it has not loaded its records', async () => {
   const redis = { url: `redis://127.0.0.1:${await freePort()}` };
   await using instance = await startShop({ ...SHOP, redis });
 
-  for (const [method, path, body, status] of [
-    ['POST', '/v1/customers', { key: 'secret' }, 503],
-    ['POST', '/v1/customers/search', { text: 'ACME' }, 503],
-    ['PATCH', '/v1/customers/secret', { plan: 'pro' }, 503],
-    ['GET', '/v1/customers', undefined, 200],
-    ['GET', '/v1/limits/api/overrides', undefined, 200],
+  for (const [method, path, body] of [
+    ['POST', '/v1/customers', { key: 'secret' }],
+    ['POST', '/v1/customers/search', { text: 'ACME' }],
+    ['PATCH', '/v1/customers/secret', { plan: 'pro' }],
+    ['GET', '/v1/customers'],
+    ['GET', '/v1/customers?after=header'],
+    ['GET', '/v1/blocked'],
+    ['GET', '/v1/exempt'],
+    ['GET', '/v1/limits/api/overrides'],
   ] as const) {
     const reply = await instance.admin(method, path, body);
-    assert.equal(reply.status, status);
+    assert.equal(reply.status, 503);
     assert.match(JSON.stringify(reply.json()), /has not loaded its records/);
   }
+
+  // By this page, `sluice block` recognizes Sluice.
+  assert.deepEqual((await instance.admin('GET', '/v1/blocked?after=~')).json(), { clients: [] });
+  const snapshot = await instance.admin('GET', '/v1/snapshot?fleet=false');
+  assert.equal(snapshot.status, 200);
+  assert.doesNotMatch(JSON.stringify(snapshot.json()), /No customers/);
 });

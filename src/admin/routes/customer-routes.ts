@@ -26,6 +26,7 @@ import {
   logAndSave,
   Outcome,
   PAGE_SIZE,
+  requireRecords,
   responsesOf,
   routeOptions,
   watchCaller,
@@ -178,17 +179,6 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
 
 function withoutNulls(fields: Static<typeof Patch>): Static<typeof Customer> {
   return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null));
-}
-
-/** @throws ProblemError 503 if any record may still be missing */
-function requireRecords({ records }: AdminDeps): void {
-  if (!records.awaitsFirstSync) return;
-
-  throw new ProblemError({
-    status: 503,
-    detail: 'this instance has not loaded its records yet',
-    hint: 'try again, or check its connection to Redis or to its peers',
-  });
 }
 
 function isRegistered(client: string, { records }: AdminDeps): boolean {

@@ -8,7 +8,7 @@ import { isSecret, KeyReader } from '../../request/keys/key.ts';
 import { hashText } from '../../request/keys/key-hash.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
-import { PAGE_SIZE, PageEnd, PageQuery, routeOptions, warningOfList } from '../record-api.ts';
+import { PAGE_SIZE, PageEnd, PageQuery, requireRecords, routeOptions } from '../record-api.ts';
 import { LimitName, Override } from '../schemas.ts';
 import { unknownLimit } from './limit-routes.ts';
 
@@ -36,13 +36,13 @@ export function addOverrideList(app: AdminApp, deps: AdminDeps): void {
     const limit = deps.config().limits.get(params.limit);
     if (limit === undefined) throw new ProblemError(unknownLimit(params.limit, deps));
 
+    requireRecords(deps);
     const { after = '' } = query;
     const page = await deps.records.listOverrides(limit.name, after, PAGE_SIZE);
     const inFile = after === '' ? overridesInFile(limit) : [];
     return {
       overrides: [...inFile, ...page.map(({ key, value }) => ({ key, ...value }))],
       next: page.length === PAGE_SIZE ? page.at(-1)?.key : undefined,
-      warning: warningOfList(deps),
     };
   });
 }

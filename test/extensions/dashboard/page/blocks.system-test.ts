@@ -3,10 +3,11 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
-import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
+import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
+import { freePort } from '../../../support/machine/free-port.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 const BOT =
@@ -94,6 +95,17 @@ describe('blocks on the dashboard', () => {
     assert.deepEqual(await flood(app), [200]);
     await offer.waitFor();
     assert.deepEqual(errors, []);
+  });
+
+  it('are not shown as an empty list before the records are loaded', async () => {
+    const redis = { url: `redis://127.0.0.1:${await freePort()}` };
+    await using app = await startInProcess({ redis, routes: [{ respond: {} }] });
+    await using opened = await openPage(browser, app.adminUrl);
+    const { page } = opened;
+    await openView(page, 'Clients');
+
+    await page.waitForSelector('#clients-error:has-text("has not loaded its records")');
+    assert.equal(await page.locator('#no-clients').isVisible(), false);
   });
 
   it('warn about a browser until the client is edited, and omit a cut user agent', async () => {
