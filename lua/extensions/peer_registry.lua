@@ -12,6 +12,8 @@ Reply    nothing after a removal, otherwise
          [1] 1 if the peer was not registered before, otherwise 0
          [2] the version of the list
          [3] the addresses of the list, or none if the peer has this version
+         [4] the end of the TTL before this call, or 0. Another process may have stored it.
+         [5] the end of the TTL now
 ]]
 --- @include "server_time"
 
@@ -31,7 +33,9 @@ end
 
 local now = server_time()
 local expired = redis.call('ZREMRANGEBYSCORE', peers_key, '-inf', now)
-local joined = redis.call('ZADD', peers_key, now + ttl_ms, address)
+local former_expiry = tonumber(redis.call('ZSCORE', peers_key, address)) or 0
+local expiry = now + ttl_ms
+local joined = redis.call('ZADD', peers_key, expiry, address)
 
 -- The expiry of the set is only ever extended, because other peers may have longer TTLs.
 if redis.call('PTTL', peers_key) < ttl_ms * 2 then
@@ -48,6 +52,6 @@ end
 redis.call('SET', version_key, version, 'PX', ttl_ms * 2)
 
 if version == known_version then
-  return { joined, version, {} }
+  return { joined, version, {}, former_expiry, expiry }
 end
-return { joined, version, redis.call('ZRANGE', peers_key, 0, -1) }
+return { joined, version, redis.call('ZRANGE', peers_key, 0, -1), former_expiry, expiry }

@@ -18,7 +18,7 @@ describe('peers', () => {
         discovery: 'file',
         visibleShare: 0.75,
         isIsolated: false,
-        failures: { arePingsUnanswered: false },
+        failures: { arePingsUnanswered: false, isAddressTaken: false },
         peers: [
           {
             address: '10.1.2.4:7946',

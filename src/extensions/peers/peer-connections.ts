@@ -45,6 +45,8 @@ export interface PeerConnections {
   onReceived(listener: Membership['receivedFrom']): void;
   /** Replaces the secrets of messages. Simulated networks have none. */
   useSecrets?(secrets: readonly string[]): void;
+  /** Returns whether another process sends messages under the address of this instance. */
+  isAddressTaken?(): boolean;
   /** Returns by how many milliseconds the clock of a peer is ahead, if that is known. */
   clockAheadMs(address: string): number | undefined;
   /**
@@ -96,6 +98,7 @@ export function connectPeers(
     channel: (traffic) => messenger.channel(traffic),
     onReceived: (listener) => messenger.onReceived(listener),
     useSecrets: (changed) => messenger.useSecrets(changed),
+    isAddressTaken: () => messenger.isAddressTaken,
     clockAheadMs: (address) => messenger.clocks.differenceOf(address),
     listen: async () => {
       await transport.start();

@@ -26,6 +26,8 @@ export interface PeerFailures {
   readonly etcdError?: string | undefined;
   /** Whether peers are running, but do not answer pings. */
   readonly arePingsUnanswered: boolean;
+  /** Whether another running instance advertises the address of this instance. */
+  readonly isAddressTaken: boolean;
 }
 
 /** A known peer, which may be dead or gone. */

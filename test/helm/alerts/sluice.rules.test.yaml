@@ -174,7 +174,7 @@ tests:
           - exp_labels: { severity: warning, job: sluice, instance: a }
             exp_annotations:
               summary: a cannot reach any of its peers
-              description: Discovery lists other instances, but none of them responds. If they are running, this instance may allow the whole limit in addition to what they allow.
+              description: Discovery lists other instances, but none of them responds, or another instance advertises the same address. If they are running, this instance may allow the whole limit in addition to what they allow.
 
   - name: unreachable and rejected peers, a missing leader, stale counters
     interval: 1m

@@ -6,6 +6,10 @@ export interface Discovery {
   readonly source: string;
   /** Why the source cannot be read, or undefined if it can. */
   readonly failure?: string | undefined;
+  /** Whether a registry shows that another running instance has the address of this instance. */
+  readonly isAddressTaken?: boolean;
+  /** Resolves when {@link isAddressTaken} is known, which takes time if the address was listed. */
+  untilAddressIsChecked?(): Promise<void>;
   /**
    * Calls `found` with all addresses (`host:port`, with or without this instance), at once and
    * after each change. Does not reject for errors that may be temporary: it logs one line and

@@ -27,6 +27,10 @@ export class PeerRegistry implements RegistryStore {
   readonly #keys: readonly string[];
   readonly #script = loadScript('peer_registry');
   #list = NO_LIST;
+  /** The end of the TTL that the latest answered call has stored, by the clock of Redis. */
+  #ownExpiry = 0;
+  /** Whether a later call has no reply, so that it may have stored another expiry. */
+  #hasUnansweredCall = false;
 
   constructor(runner: ScriptRunner, keys: RedisKeys) {
     this.#runner = runner;
@@ -40,14 +44,20 @@ export class PeerRegistry implements RegistryStore {
   async beat(address: string, ttlMs: number): Promise<Registrations> {
     const known = this.#list;
     const args = [address, ttlMs, known.version];
+    const knowsOwnExpiry = !this.#hasUnansweredCall;
+    this.#hasUnansweredCall = true;
     const reply = await this.#runner.run(this.#script, this.#keys, args);
 
-    const [added, version, listed]: unknown[] = Array.isArray(reply) ? reply : [];
+    const fields: unknown[] = Array.isArray(reply) ? reply : [];
+    const [added, version, listed, formerExpiry, expiry] = fields;
     if (typeof version !== 'string' || !Array.isArray(listed)) throw UNEXPECTED;
 
     const addresses = version === known.version ? known.addresses : listed.map(String);
     this.#list = { version, addresses };
-    return { addresses, joined: added === 1 };
+    const wasTakenOver = knowsOwnExpiry && Number(formerExpiry) > this.#ownExpiry;
+    this.#ownExpiry = Number(expiry);
+    this.#hasUnansweredCall = false;
+    return { addresses, joined: added === 1, wasTakenOver };
   }
 
   /**

@@ -1,12 +1,13 @@
 /** Discovers peers through a store in which each instance registers itself. */
 
 import type { Clock, Timer } from '../../../base/clock.ts';
-import { withDeadline } from '../../../base/clock.ts';
+import { sleep, withDeadline } from '../../../base/clock.ts';
 import { reasonOf, StoreError } from '../../../base/errors.ts';
 import type { ErrorLog, Logger } from '../../../base/logger.ts';
 import { OutageLog } from '../../../base/logger.ts';
 import type { EtcdClient } from '../etcd/etcd-client.ts';
 import type { Discovery } from './discovery.ts';
+import { DuplicateAddress } from './duplicate-address.ts';
 
 /** A store in which instances register for a limited time. */
 export interface RegistryStore {
@@ -30,6 +31,8 @@ export interface Registrations {
   readonly addresses: readonly string[];
   /** The caller was not registered before. */
   readonly joined: boolean;
+  /** The address was registered, and the latest renewal is not known to be the caller's. */
+  readonly wasTakenOver?: boolean;
 }
 
 /** The settings and dependencies of {@link RegistryDiscovery}. */
@@ -48,6 +51,7 @@ const INTERVAL_MS = 1_000;
 /** An instance that has not renewed its registration for this long is removed. */
 const REGISTRATION_TTL_MS = 5 * INTERVAL_MS;
 const TIMEOUT_MS = 3_000;
+const POLL_MS = 50;
 
 /**
  * Finds instances that register in a common store, every second. While the store is unavailable,
@@ -59,6 +63,7 @@ export class RegistryDiscovery implements Discovery {
   readonly source: string;
   readonly #options: RegistryDiscoveryOptions;
   readonly #log: OutageLog;
+  readonly #duplicate: DuplicateAddress;
   #found: (addresses: readonly string[]) => void = () => {};
   #known: readonly string[] | undefined;
   /** Until this monotonic time, no address is removed, because peers may still register again. */
@@ -71,6 +76,7 @@ export class RegistryDiscovery implements Discovery {
     const { source, clock, logger } = options;
     this.source = source;
     this.#options = options;
+    this.#duplicate = new DuplicateAddress({ ...options, ttlMs: REGISTRATION_TTL_MS });
     this.#log = new OutageLog({
       clock,
       logger,
@@ -81,6 +87,14 @@ export class RegistryDiscovery implements Discovery {
 
   get failure(): string | undefined {
     return this.#log.reason;
+  }
+
+  get isAddressTaken(): boolean {
+    return this.#duplicate.isConfirmed;
+  }
+
+  async untilAddressIsChecked(): Promise<void> {
+    while (this.#duplicate.isUndecided) await sleep(this.#options.clock, POLL_MS);
   }
 
   async start(found: (addresses: readonly string[]) => void): Promise<void> {
@@ -117,7 +131,8 @@ export class RegistryDiscovery implements Discovery {
     }
   }
 
-  #update({ addresses, joined }: Registrations): void {
+  #update({ addresses, joined, wasTakenOver = false }: Registrations): void {
+    this.#duplicate.renewed(wasTakenOver);
     const now = this.#options.clock.monotonic();
     if (joined && this.#known !== undefined) this.#keepAllUntil = now + REGISTRATION_TTL_MS;
 
@@ -163,6 +178,7 @@ export class EtcdRegistryStore implements RegistryStore {
     // The registration is missing, or belongs to the lease of an earlier process, which will
     // expire.
     const joined = leases.get(key) !== lease;
+    const wasTakenOver = joined && leases.has(key);
     if (joined) {
       await client.put(key, lease);
       // Of two instances that register at the same time, at least one must see the other, or both
@@ -172,6 +188,7 @@ export class EtcdRegistryStore implements RegistryStore {
     return {
       addresses: Array.from(leases.keys(), (name) => name.slice(this.#prefix.length)),
       joined,
+      wasTakenOver,
     };
   }
 

@@ -75,10 +75,11 @@ export class Join {
   readonly #selfSeeds = new Set<string>();
   /** Seeds of which it is not known yet whether an instance runs there. */
   readonly #undecided = new Set<Seed>();
+  /** Seeds at which another process has last responded with the address of this instance. */
+  readonly #duplicates = new Set<Seed>();
   #requests = 0;
   #untried = 0;
   #hasJoined = false;
-  #isTaken = false;
   #waiting: (() => void)[] = [];
 
   constructor(options: JoinOptions) {
@@ -86,9 +87,9 @@ export class Join {
     this.#rotation = new ShuffledRoundRobin(options.random);
   }
 
-  /** Whether another process has responded with the address of this instance. */
+  /** Whether another process responds with the address of this instance. */
   get isTaken(): boolean {
-    return this.#isTaken;
+    return this.#duplicates.size > 0;
   }
 
   /**
@@ -150,7 +151,7 @@ export class Join {
   #isDue(seed: Seed): boolean {
     const { list, ticks } = this.#options;
     if (seed.isPending || seed.dueAt > ticks()) return false;
-    if (seed.isSelf) return list.present.size === 0;
+    if (seed.isSelf) return list.present.size === 0 || this.#duplicates.has(seed);
     const record = list.get(seed.name);
     if (record === undefined || !isPresent(record.state)) return true;
     this.#undecided.delete(seed);
@@ -176,7 +177,8 @@ export class Join {
     }
     this.#requests--;
     seed.isPending = false;
-    const delay = seed.isSelf ? SELF_DELAY : backoffDelay(SEED_BACKOFF, seed.retries);
+    const isOwn = seed.isSelf && !this.#duplicates.has(seed);
+    const delay = isOwn ? SELF_DELAY : backoffDelay(SEED_BACKOFF, seed.retries);
     seed.dueAt = ticks() + delay + random.below(1 + delay / 4);
     seed.retries++;
     this.#tried(seed);
@@ -192,8 +194,9 @@ export class Join {
     seed.isCounted = false;
     seed.retries = 0;
     isolation.forget(seed.address);
+    this.#duplicates.delete(seed);
     if (address === self.address) {
-      this.#isTaken ||= incarnation !== self.incarnation;
+      if (isListed && incarnation !== self.incarnation) this.#duplicates.add(seed);
       if (isListed) this.#unlink(seed);
       this.#linkToSelf(seed);
       return false;
@@ -212,6 +215,7 @@ export class Join {
    */
   #failed(seed: Seed, sentAt: number, error: unknown): void {
     const { list, suspicion, isolation, ticks } = this.#options;
+    this.#duplicates.delete(seed);
     if (seed.isSelf) return;
     const record = list.get(seed.name);
     // Discovery may still list a peer for a while after its goodbye.
@@ -258,6 +262,7 @@ export class Join {
     this.#seeds.delete(seed.address);
     this.#options.isolation.forget(seed.address);
     this.#rotation.remove(seed);
+    this.#duplicates.delete(seed);
     this.#undecided.delete(seed);
     this.#tried(seed);
     this.#unlink(seed);

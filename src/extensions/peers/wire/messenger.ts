@@ -22,6 +22,8 @@ function needsAddress(subject: number, kind: EnvelopeKind): boolean {
 /** A signed message contains the time, so it is not reused for longer than this. */
 const REUSE_MS = 1_000;
 const WARN_EVERY_MS = 60_000;
+/** An instance repeats its request to a listed address within this time. */
+const DUPLICATE_MS = 15_000;
 const MISMATCH_WARNINGS: Readonly<Record<Mismatch, { message: string; hint: string }>> = {
   version: {
     message: 'peers: a peer uses a different message format, so messages are rejected',
@@ -61,6 +63,8 @@ export class Messenger {
   readonly #receivers = new Map<number, Receiver>();
   #onReceived: (from: Peer, hasConnected: boolean) => void = () => {};
   readonly #warnings: LogThrottle;
+  /** The monotonic time of the last message from another process with this instance's address. */
+  #duplicateSeenAt = Number.NEGATIVE_INFINITY;
 
   constructor(options: MessengerOptions) {
     this.#options = options;
@@ -74,6 +78,11 @@ export class Messenger {
       message: (bytes) => this.#receive(bytes),
       request: (bytes) => this.#respond(bytes),
     });
+  }
+
+  /** Whether another process has recently sent a message under the address of this instance. */
+  get isAddressTaken(): boolean {
+    return this.#options.clock.monotonic() - this.#duplicateSeenAt < DUPLICATE_MS;
   }
 
   /**
@@ -166,6 +175,7 @@ export class Messenger {
   /** Returns what was opened if it is of the expected kind. Counts everything else. */
   #accept(result: Opened | Rejected, kind: Opened['kind']): Opened | undefined {
     const { telemetry, self } = this.#options;
+    if (kind !== 'response') this.#noteDuplicate(result);
     if ('rejected' in result) {
       telemetry.peerMessageRejected(result.rejected);
       this.#warn(result);
@@ -184,6 +194,15 @@ export class Messenger {
       this.#onReceived(result.from, kind !== 'response');
     }
     return result;
+  }
+
+  /** An old message may be from a predecessor of this process, so it does not count. */
+  #noteDuplicate(result: Opened | Rejected): void {
+    const { self, clock } = this.#options;
+    const { from } = result;
+    if (from?.address !== self.address || from.incarnation === self.incarnation) return;
+    if ('rejected' in result && result.rejected === 'clock') return;
+    this.#duplicateSeenAt = clock.monotonic();
   }
 
   #receiverOf({ subject }: Opened, bytes: number): Receiver | undefined {

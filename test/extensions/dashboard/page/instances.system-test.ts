@@ -25,7 +25,7 @@ function report(n: number): PeersStatus {
     discovery: 'dns',
     visibleShare: 0.8,
     isIsolated: false,
-    failures: { arePingsUnanswered: false },
+    failures: { arePingsUnanswered: false, isAddressTaken: false },
     peers: Array.from({ length: n }, (_, i) => ({
       address: i === 0 ? '<b>&"host":7946' : `10.1.3.${i}:7946`,
       incarnation: AT,
