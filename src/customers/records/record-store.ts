@@ -33,6 +33,8 @@ export interface RecordStore {
   needsSync?(): boolean;
   /** Calls `listener` when the store has heard that the replica may be outdated. */
   onOutdated?(listener: () => void): void;
+  /** Whether the store keeps evicting or refusing records, so that instances may lack some. */
+  readonly isTooSmall?: boolean;
 }
 
 /**

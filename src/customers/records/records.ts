@@ -70,6 +70,8 @@ export class Records {
   #teams: TeamIndex | undefined;
   #labels: LabelIndex | undefined;
   #plans: PlanIndex | undefined;
+  readonly #firstDays = new Set<number>();
+  #hasHadCustomers = false;
   readonly #listeners: ((changed: RecordId) => void)[] = [];
   #timers: readonly Timer[] = [];
   /** The first syncs that have yet to succeed: of this process, and of a worker's supervisor. */
@@ -338,6 +340,21 @@ export class Records {
     return this.#clients.customer.values().some((value) => !hasExpired(value, this.#clock));
   }
 
+  /** Whether this process has ever had the record of a customer. A tombstone does not count. */
+  get hasHadCustomers(): boolean {
+    return this.#hasHadCustomers;
+  }
+
+  /** The values of `firstDay` that any customer has had since this process started. */
+  get firstDays(): ReadonlySet<number> {
+    return this.#firstDays;
+  }
+
+  /** See {@link RecordStore.isTooSmall}. */
+  get isStoreTooSmall(): boolean {
+    return this.#store.isTooSmall === true;
+  }
+
   /** Returns the clients that have a record of this kind, even if it has expired. */
   clientsWith(kind: ClientRecordKind): Iterable<string> {
     return this.#clients[kind].keys();
@@ -419,6 +436,8 @@ export class Records {
       this.#teams?.add(client, current);
       this.#labels?.add(client, current);
       this.#plans?.add(current);
+      this.#hasHadCustomers = true;
+      if (current.firstDay !== undefined) this.#firstDays.add(current.firstDay);
     }
   }
 

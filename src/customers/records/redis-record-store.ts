@@ -15,6 +15,7 @@ import { RecordRepair } from './record-repair.ts';
 import type { RecordReplica } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import { RedisRecords } from './redis-records.ts';
+import { RepairSetbacks } from './repair-setbacks.ts';
 
 /** What a {@link RedisRecordStore} depends on. */
 export interface RedisRecordStoreOptions {
@@ -47,6 +48,7 @@ export class RedisRecordStore implements RecordStore {
   readonly replica: RecordReplica;
   readonly #options: RedisRecordStoreOptions;
   readonly #redis: RedisRecords;
+  readonly #setbacks: RepairSetbacks;
   readonly #reads = new CoalescedRuns();
   /** The repair that is in progress, or that waits for the next sync after a failed call. */
   #repair: RecordRepair | undefined;
@@ -61,6 +63,11 @@ export class RedisRecordStore implements RecordStore {
     this.#options = options;
     this.#redis = new RedisRecords({ ...options, onLoss: () => this.#restartAfterLoss() });
     this.replica = this.#redis.replica;
+    this.#setbacks = new RepairSetbacks(options.clock);
+  }
+
+  get isTooSmall(): boolean {
+    return this.#setbacks.areFrequent;
   }
 
   put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
@@ -122,6 +129,7 @@ export class RedisRecordStore implements RecordStore {
   #restartAfterLoss(): void {
     this.#clearRepair();
     this.#hasSeenLoss = true;
+    this.#setbacks.add();
   }
 
   #isRepairDue(): boolean {
@@ -136,7 +144,7 @@ export class RedisRecordStore implements RecordStore {
       this.#repair ?? new RecordRepair(clock, this.#redis, () => heartbeat?.instances ?? 1);
     this.#repair = repair;
 
-    await repair.run();
+    await this.#setbacks.watch(repair.run());
     const wasCanceled = this.#repair !== repair;
     if (wasCanceled) return;
 

@@ -226,6 +226,14 @@ describe('usage without a handover', () => {
     assert.equal(await isIncomplete(a), true);
   });
 
+  it('names the periods in which Redis has lost units', async () => {
+    const { redis, a } = await setUp();
+    assert.deepEqual(a.usage.knownCompleteness.markedPeriods, []);
+    redis.data.delete();
+    await redis.pass(2);
+    assert.deepEqual(a.usage.knownCompleteness.markedPeriods, [NAME]);
+  });
+
   it('stays complete after a restart with AOF', async () => {
     const { redis, a } = await setUp();
     redis.restart();

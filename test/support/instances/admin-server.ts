@@ -152,6 +152,7 @@ export function adminStandIns({
     issuersWithoutKeys: () => [],
     saveRecords: async () => undefined,
     unsavedFiles: () => [],
+    usageGap: () => undefined,
     lastReload: () => undefined,
     adminPort: () => 9088,
     fingerprint: () => '0123abcd',

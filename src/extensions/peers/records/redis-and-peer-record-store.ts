@@ -53,6 +53,10 @@ export class RedisAndPeerRecordStore implements RecordStore {
     return this.#redis.needsSync() || (!this.#hasCarriedOver && this.#peers.hasPeers);
   }
 
+  get isTooSmall(): boolean {
+    return this.#redis.isTooSmall;
+  }
+
   onOutdated(listener: () => void): void {
     this.#redis.onOutdated(listener);
   }

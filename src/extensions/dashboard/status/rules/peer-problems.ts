@@ -47,15 +47,24 @@ function isolationProblem(): Problem {
 }
 
 /** Reports the failures that the states of the peers do not show. */
-export function peerFailureProblems({ peerFailures }: SnapshotData): Problem[] {
+export function peerFailureProblems({ peerFailures, peers }: SnapshotData): Problem[] {
   if (peerFailures === undefined) return [];
 
-  const { etcdError, arePingsUnanswered, discoveryError } = peerFailures;
+  const { etcdError, arePingsUnanswered, discoveryError, isAddressTaken } = peerFailures;
   return [
+    ...(isAddressTaken ? [addressProblem(peers)] : []),
     ...(etcdError === undefined ? [] : [etcdProblem(etcdError)]),
     ...(arePingsUnanswered ? [pingProblem()] : []),
     ...(discoveryError === undefined ? [] : [discoveryProblem(discoveryError)]),
   ];
+}
+
+function addressProblem({ self }: SnapshotData['peers']): Problem {
+  return bad(
+    'Another instance has the address of this instance',
+    `Both advertise ${self?.address}, so each may allow the whole limit on its own`,
+    'Set peers.advertise to a different address on each instance',
+  );
 }
 
 function etcdProblem(cause: string): Problem {
