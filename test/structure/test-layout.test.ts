@@ -16,6 +16,7 @@ const OTHER_SUBJECTS = [
   'helm',
   'performance',
   'simulation',
+  'stored-formats',
   'structure',
   'support',
   // These folders hold tests that inject faults into the subject of their parent folder.

@@ -30,6 +30,7 @@ const TOOLS_WITHOUT_SCRIPT = [
   'tools/release/package.ts',
   'tools/simulate/find-planted-bugs.ts',
   'tools/upgrade-test/main.ts',
+  'tools/upgrade-test/write-sample.ts',
 ];
 
 function run(tool: string, flag: string) {

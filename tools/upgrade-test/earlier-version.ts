@@ -20,6 +20,12 @@ export function isCommit(ref: string): boolean {
   }
 }
 
+/** Returns the abbreviated hash of the commit that `ref` names. */
+export function shortHashOf(ref: string): string {
+  const args = ['rev-parse', '--short=9', `${ref}^{commit}`];
+  return execFileSync('git', args, { cwd: ROOT, encoding: 'utf8' }).trim();
+}
+
 /** Puts the sources of `ref` and their dependencies into `folder`. Returns the command to run. */
 export function unpackVersion(ref: string, folder: string): readonly string[] {
   const archive = join(folder, 'sources.tar');

@@ -7,17 +7,27 @@ import { request } from '../../test/support/clients/http.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
 import { startAsChildProcess } from '../../test/support/instances/gateway-process.ts';
 import { freePort } from '../../test/support/machine/free-port.ts';
+import type { Redis } from '../../test/support/servers/redis.ts';
 import { startRedis } from '../../test/support/servers/redis.ts';
+import { startRedisCluster } from '../../test/support/servers/redis-cluster.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
-import { PATIENCE } from '../../test/support/time/patience.ts';
+import { PATIENCE, PATIENCE_MS } from '../../test/support/time/patience.ts';
 
-export type Sharing = 'redis' | 'peers';
+export type Sharing = 'redis' | 'cluster' | 'peers';
 /** The command that runs one version of Sluice. */
 export type Program = readonly string[];
 
 /** With three instances, each version is once in the minority. */
 export const FLEET_SIZE = 3;
 const PARTITIONS = 64;
+
+/** The permissions that the guides have always given. An upgrade must not need additional ones. */
+const REDIS_PERMISSIONS =
+  'resetkeys ~sluice:* resetchannels -@all +hello +client|setname +info +evalsha +eval +time ' +
+  '+get +mget +set +setrange +del +pexpire +pttl +zadd +zcard +zrange +zrem +zremrangebyscore ' +
+  '+zscan +zscore';
+const CLUSTER_PERMISSIONS = `${REDIS_PERMISSIONS} +cluster|slots +asking +readonly +readwrite`;
+const REDIS_USER = { username: 'sluice', password: 's3cret' };
 
 interface PeerList {
   readonly peers: readonly { readonly state: string }[];
@@ -44,7 +54,7 @@ export class Fleet implements AsyncDisposable {
 
   /** Starts all instances with `program`. `settings` are the limits and routes. */
   async start(program: Program, settings: object): Promise<void> {
-    const shared = this.sharing === 'redis' ? await this.#withRedis() : await this.#asPeers();
+    const shared = this.sharing === 'peers' ? await this.#asPeers() : await this.#withRedis();
     for (const sharingSettings of shared) {
       this.#configs.push({
         listen: `127.0.0.1:${await freePort()}`,
@@ -101,8 +111,23 @@ export class Fleet implements AsyncDisposable {
   }
 
   async #withRedis(): Promise<readonly object[]> {
-    const { url } = this.#resources.use(await startRedis());
-    return Array.from({ length: FLEET_SIZE }, () => ({ redis: { url, timeout: PATIENCE } }));
+    const address = this.sharing === 'cluster' ? await this.#newCluster() : await this.#newServer();
+    const redis = { ...address, ...REDIS_USER, timeout: PATIENCE };
+    return Array.from({ length: FLEET_SIZE }, () => ({ redis }));
+  }
+
+  async #newServer(): Promise<object> {
+    const server = this.#resources.use(await startRedis());
+    await addUser(server, REDIS_PERMISSIONS);
+    return { url: server.url };
+  }
+
+  /** The primaries have replicas, because Sluice may wait for them. */
+  async #newCluster(): Promise<object> {
+    // A busy machine must not cause a failover.
+    const { nodes } = this.#resources.use(await startRedisCluster({ nodeTimeoutMs: PATIENCE_MS }));
+    for (const node of nodes) await addUser(node, CLUSTER_PERMISSIONS);
+    return { cluster: nodes.map(({ url }) => url) };
   }
 
   async #asPeers(): Promise<readonly object[]> {
@@ -137,7 +162,7 @@ export class Fleet implements AsyncDisposable {
   }
 
   async #waitUntilFormed(): Promise<void> {
-    if (this.sharing === 'redis') return;
+    if (this.sharing !== 'peers') return;
 
     await eventually('the peers form one fleet, with a leader for each partition', async () => {
       for (const instance of this.instances) {
@@ -151,6 +176,11 @@ export class Fleet implements AsyncDisposable {
       return true;
     });
   }
+}
+
+async function addUser(server: Redis, permissions: string): Promise<void> {
+  const { username, password } = REDIS_USER;
+  await server.cli('ACL', 'SETUSER', username, 'on', `>${password}`, ...permissions.split(' '));
 }
 
 /** Calls the admin API of an instance, and returns its JSON. Rejects unless the call succeeds. */

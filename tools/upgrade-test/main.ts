@@ -1,10 +1,13 @@
 /**
- * Replaces a fleet of an earlier version by this version under load, and then rolls it back, once
- * on Redis and once as peers.
+ * Replaces a fleet of an earlier version by this version under load, and then rolls it back: on
+ * one Redis, on a Redis Cluster, and as peers.
  *
  * Before the first replacement and after each one, every instance writes new state, and every
  * instance must know all state so far. So each version reads what the other one has written, both
  * next to it and after it has stopped. The test uses only the public interfaces of both versions.
+ *
+ * In such a fleet, the running instances can make up for stored data that does not open. The
+ * earlier version therefore also starts alone, on a sample that this version has written.
  */
 import assert from 'node:assert/strict';
 import { mkdtempDisposableSync } from 'node:fs';
@@ -18,6 +21,12 @@ import type { Gateway } from '../../test/support/instances/gateway-process.ts';
 import { FROM_SOURCES } from '../../test/support/instances/gateway-process.ts';
 import { installServers } from '../../test/support/servers/install-servers.ts';
 import { REDIS_SERVER } from '../../test/support/servers/redis.ts';
+import {
+  CHECKS,
+  checkPart,
+  partsOf,
+  writeSample,
+} from '../../test/support/stored-samples/samples.ts';
 import { MID_MONTH } from '../../test/support/time/endless-window.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
 import { isCommit, unpackVersion } from './earlier-version.ts';
@@ -33,7 +42,7 @@ const BUSY_PAUSE_MS = 100;
  * Any restart of a peer moves partitions twice, at its stop and at its start, and can miscount the
  * request that a client has in progress then. Redis, idle clients and usage get no such allowance.
  */
-const MISCOUNTED_PER_RESTART = { redis: 0, peers: 2 };
+const MISCOUNTED_PER_RESTART = { redis: 0, cluster: 0, peers: 2 };
 
 /** Asserts that an instance knows something that was written earlier. */
 type Expectation = (instance: Gateway) => Promise<void>;
@@ -68,7 +77,7 @@ const BANS: Scenario = {
 /** Only Redis keeps the history of denials. */
 const DENIALS: Scenario = { name: 'denials', limit: QUOTAS.limit, writes: [writeDenial] };
 
-const SCENARIOS = { redis: [QUOTAS, BANS, DENIALS], peers: [QUOTAS, BANS] };
+const SCENARIOS = { redis: [QUOTAS, BANS, DENIALS], cluster: [QUOTAS], peers: [QUOTAS, BANS] };
 
 interface KeyState {
   readonly counters: readonly { readonly limit: number; readonly remaining: number }[];
@@ -232,7 +241,7 @@ async function upgradeAndRollBack(fleet: Fleet, scenario: Scenario, earlier: Pro
       }
     });
     const totals = [expectBusyCounters(fleet, restarts)];
-    if (fleet.sharing === 'redis') totals.push(expectUsage(fleet));
+    if (fleet.sharing !== 'peers') totals.push(expectUsage(fleet));
     await expectEverywhere(fleet, `all requests are counted after the ${step}`, totals);
     assert.deepEqual(fleet.loggedErrors(), []);
   };
@@ -267,7 +276,7 @@ const earlier = unpackVersion(ref, folder.path);
 process.env['NODE_COMPILE_CACHE'] = join(folder.path, 'compile-cache');
 
 describe(`an upgrade from ${ref} and its rollback`, () => {
-  for (const sharing of ['redis', 'peers'] as const) {
+  for (const sharing of ['redis', 'cluster', 'peers'] as const) {
     for (const scenario of SCENARIOS[sharing]) {
       it(`keep ${scenario.name} with ${sharing}`, async () => {
         await using fleet = new Fleet(sharing);
@@ -275,4 +284,12 @@ describe(`an upgrade from ${ref} and its rollback`, () => {
       });
     }
   }
+
+  it('keep all that this version has stored, if no instance runs in between', async (t) => {
+    const sample = join(folder.path, 'sample');
+    await writeSample(sample, FROM_SOURCES);
+    for (const part of partsOf(sample)) {
+      await t.test(part.name, () => checkPart(sample, part, CHECKS[0], earlier));
+    }
+  });
 });

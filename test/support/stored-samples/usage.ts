@@ -1,0 +1,180 @@
+/** The usage in a sample, its marks of a loss, and the history of denials. Only Redis has these. */
+import assert from 'node:assert/strict';
+import { eventually } from '../time/eventually.ts';
+import type { Client, Content, SendOptions } from './content.ts';
+
+const key = 'header:x-api-key';
+const END_OF_JUNE = '2026-07-01T00:00:00.000Z';
+
+interface UsageList {
+  readonly usage: readonly { readonly units: number }[];
+  readonly incompleteSince?: string | null;
+}
+
+/** Reads the period in which the sample was written. */
+function readUsage(sluice: Client, limit: string, query = ''): Promise<UsageList> {
+  return sluice.admin('GET', `/v1/limits/${limit}/usage?period=2026-06-25${query}`);
+}
+
+/**
+ * Asserts that the usage is complete, and has exactly these rows, with at least these fields. Give
+ * the row with the most units first.
+ */
+async function assertRows(list: Promise<UsageList>, rows: readonly object[]): Promise<void> {
+  const { usage, incompleteSince } = await list;
+  const byUnits = usage.toSorted((a, b) => b.units - a.units);
+  assert.partialDeepStrictEqual(byUnits, rows);
+  assert.equal(usage.length, rows.length);
+  assert.ok(!incompleteSince, 'the usage is marked as incomplete');
+}
+
+function waitForUnits(sluice: Client, limit: string, units: number): Promise<boolean> {
+  const isStored = async () =>
+    (await readUsage(sluice, limit)).usage.some((row) => row.units === units);
+  return eventually(`the usage of ${limit} is stored`, isStored);
+}
+
+const MONTHLY_USAGE: Content = {
+  name: 'monthly-usage',
+  limits: { monthly: { key, rate: '100/1mo' } },
+  async write(sluice) {
+    await sluice.admin('PUT', '/v1/customers/globex', { label: 'Globex' });
+    await sluice.spend('/monthly', 'globex', 4);
+    await sluice.spend('/monthly', 'stranger', 2);
+  },
+  async check(sluice) {
+    await assertRows(readUsage(sluice, 'monthly'), [{ label: 'Globex', units: 4 }, { units: 2 }]);
+
+    await sluice.spend('/monthly', 'globex', 1);
+    await waitForUnits(sluice, 'monthly', 5);
+    await assertRows(readUsage(sluice, 'monthly'), [{ label: 'Globex', units: 5 }, { units: 2 }]);
+  },
+  checkNextMonth: (sluice) =>
+    assertRows(sluice.admin('GET', '/v1/limits/monthly/usage?period=last'), [
+      { label: 'Globex', units: 4, to: END_OF_JUNE },
+      { units: 2, to: END_OF_JUNE },
+    ]),
+};
+
+/** A content whose usage is the same in both checks. */
+function withUsage(
+  content: Pick<Content, 'name' | 'limits' | 'write'>,
+  check: Content['check'],
+): Content {
+  return { ...content, check, checkNextMonth: check };
+}
+
+const CALENDARS = withUsage(
+  {
+    name: 'usage-by-calendar',
+    limits: {
+      daily: { key, rate: '100/1d', calendar: { timeZone: 'Asia/Tokyo' } },
+      weekly: { key, rate: '100/1w', calendar: { timeZone: 'America/New_York' } },
+      billed: { key, rate: '100/1mo' },
+    },
+    async write(sluice) {
+      await sluice.admin('PUT', '/v1/customers/initech', { firstDay: 10 });
+      for (const path of ['/daily', '/weekly', '/billed']) await sluice.spend(path, 'initech', 2);
+    },
+  },
+  async (sluice) => {
+    await assertRows(readUsage(sluice, 'daily'), [{ units: 2, to: '2026-06-25T15:00:00.000Z' }]);
+    await assertRows(readUsage(sluice, 'weekly'), [{ units: 2, to: '2026-06-29T04:00:00.000Z' }]);
+    await assertRows(readUsage(sluice, 'billed'), [{ units: 2, to: '2026-07-10T00:00:00.000Z' }]);
+  },
+);
+
+/** The upstream reports 100 input and 10 output tokens for each model but `silent`. */
+function chat(model: string): SendOptions {
+  const call = { model, max_tokens: 50, messages: [{ role: 'user', content: 'Hi' }] };
+  const headers = { 'content-type': 'application/json' };
+  return { method: 'POST', headers, body: JSON.stringify(call) };
+}
+
+const ESTIMATE = { estimatedUnits: 20, estimatedRequests: 1 };
+
+const TOKENS = withUsage(
+  {
+    name: 'usage-in-tokens',
+    limits: { tokens: { key, rate: '100000/1mo', cost: 'llm-tokens' } },
+    async write(sluice) {
+      await sluice.spend('/tokens/v1/chat/completions', 'client', 2, chat('large'));
+      await sluice.spend('/tokens/v1/chat/completions', 'client', 1, chat('small'));
+      await sluice.spend('/tokens/v1/chat/completions', 'client', 1, chat('silent'));
+    },
+  },
+  async (sluice) => {
+    await assertRows(readUsage(sluice, 'tokens'), [{ units: 330, ...ESTIMATE }]);
+    await assertRows(readUsage(sluice, 'tokens', '&by=model'), [
+      { model: 'large', units: 220, estimatedUnits: 0 },
+      { model: 'small', units: 110, estimatedUnits: 0 },
+      { model: 'silent', units: 0, ...ESTIMATE },
+    ]);
+  },
+);
+
+const PRICES = [{ model: 'large', input: '$10', output: '$50' }];
+
+/** Two calls of $0.0015 each. */
+export const BUDGET: Content = {
+  name: 'budget',
+  limits: { budget: { key, rate: '$1/1mo', cost: { 'llm-price': { prices: PRICES } } } },
+  write: (sluice) => sluice.spend('/budget/v1/chat/completions', 'client', 2, chat('large')),
+  check: (sluice) =>
+    sluice.assertShows('/v1/limits/budget/keys/client', { counters: [{ remaining: 997_000 }] }),
+};
+
+/** Needs {@link BUDGET}. */
+const MONEY = withUsage({ name: 'usage-in-money', write: async () => {} }, async (sluice) => {
+  await assertRows(readUsage(sluice, 'budget'), [{ units: 3_000, amount: '0.003000' }]);
+  await assertRows(readUsage(sluice, 'budget', '&by=model'), [{ model: 'large', units: 3_000 }]);
+});
+
+interface SearchResult {
+  readonly matches: readonly { readonly denials?: readonly object[] }[];
+}
+
+const DENIALS: Content = {
+  name: 'denials',
+  limits: { denials: { key, rate: '1/1d' } },
+  async write(sluice) {
+    await sluice.admin('PUT', '/v1/customers/throttled', {});
+    await sluice.assertLeft('/denials', 'throttled', 1);
+    await sluice.assertLeft('/denials', 'throttled', 0);
+    await eventually('the denials are stored', () => DENIALS.check(sluice).then(() => true));
+  },
+  async check(sluice) {
+    const found = await sluice.admin<SearchResult>('POST', '/v1/search', { text: 'throttled' });
+    assert.partialDeepStrictEqual(found.matches[0]?.denials, [{ limit: 'denials', count: 2 }]);
+  },
+};
+
+export const USAGE: readonly Content[] = [MONTHLY_USAGE, CALENDARS, TOKENS, MONEY, DENIALS];
+
+/** Usage that is marked as incomplete, because Redis has lost the keys that match `pattern`. */
+function lostUsage(name: string, pattern: string): Content {
+  const isMarked = async (sluice: Client) =>
+    Boolean((await readUsage(sluice, name)).incompleteSince);
+  const check = async (sluice: Client): Promise<void> => {
+    assert.ok(await isMarked(sluice), 'the usage has lost its mark');
+    assert.partialDeepStrictEqual((await readUsage(sluice, name)).usage, [{ units: 2 }]);
+  };
+
+  const write: Content['write'] = async (sluice, redis) => {
+    assert.ok(redis);
+    await sluice.spend(`/${name}`, 'client', 1);
+    await waitForUnits(sluice, name, 1);
+    await redis.cli('DEL', ...(await redis.cli('KEYS', pattern)).split('\n'));
+
+    // The instance sends its recent usage again, but cannot know that nothing else was lost.
+    await sluice.spend(`/${name}`, 'client', 1);
+    await waitForUnits(sluice, name, 2);
+    await eventually('the usage is marked', () => isMarked(sluice));
+  };
+  return withUsage({ name, limits: { [name]: { key, rate: '100/1mo' } }, write }, check);
+}
+
+/** Marks one period of one limit. */
+export const EVICTED_USAGE = lostUsage('evicted-usage', '*:usage:evicted-usage*');
+/** Marks a span of time, for all limits. */
+export const EMPTIED_REDIS = lostUsage('emptied-redis', '*');
