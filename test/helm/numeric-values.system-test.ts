@@ -77,7 +77,8 @@ it('amounts, statuses and names of plans need no quotes', async () => {
       response: { status: 503 }
       plans: { 2024: { burst: 10 } }
       overrides: [{ key: 10.0.0.1, burst: 20 }]`;
-  const inPods = parse(renderedConfig(await render({ files: [save(`config:${text}`)] })));
+  const values = `persistence: { enabled: false }\nconfig:${text}`;
+  const inPods = parse(renderedConfig(await render({ files: [save(values)] })));
   assert.deepEqual({ routes: inPods.routes, limits: inPods.limits }, parse(text));
 });
 

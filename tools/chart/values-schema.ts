@@ -100,7 +100,7 @@ const VALUES = {
   tls: strict({ secretName: name }),
   ipFamily: word('IPv4', 'IPv6'),
   persistence: strict({
-    enabled: flag,
+    enabled: { type: ['boolean', 'null'] },
     size: { type: 'string', pattern: '^\\d+(\\.\\d+)?([kMGTPE]i?)?$' },
     storageClass: name,
   }),

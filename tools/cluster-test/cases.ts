@@ -216,7 +216,8 @@ export const CASES: readonly Case[] = [
       const apply = async (sharing: object): Promise<void> => {
         const quota = { key: 'header:x-api-key', rate: `${QUOTA_PER_KEY}/1d`, ...sharing };
         const routes = [{ name: 'all', respond: { body: 'ok' }, limits: ['quota'] }];
-        release.saveValues({ config: { routes, limits: { quota } } });
+        const persistence = { enabled: false };
+        release.saveValues({ persistence, config: { routes, limits: { quota } } });
         await sandbox.run(`
           helm template applied helm/sluice -f values.yaml --set httpRoute.enabled=false \
             --no-hooks | kubectl apply -f -

@@ -64,6 +64,7 @@ export class Release {
     const quota = { key: 'header:x-api-key', rate: `${QUOTA_PER_KEY}/1d` };
     const changes = {
       replicaCount: 2,
+      persistence: { enabled: false },
       networkPolicy: { enabled: true, from: [CLIENT_POD] },
       config: {
         log: { access: 0 },

@@ -71,6 +71,7 @@ true
 {{- if hasKey $config "data" -}}{{- fail "config.data: the chart sets it; remove it, or disable persistence" -}}{{- end -}}
 {{- $_ := set $config "data" (include "sluice.dataDirectory" .) -}}
 {{- end -}}
+{{- include "sluice.checkPersistence" . -}}
 
 {{- if not (hasKey $config "workers") -}}{{- $_ := set $config "workers" (include "sluice.workers" . | int) -}}{{- end -}}
 
