@@ -29,7 +29,7 @@ RUN "$NODE" tools/build.ts \
  && rm dist/index.* \
  && sed -i '1s|.*|#!/usr/local/bin/node|' dist/main.js \
  && chmod 755 dist/main.js \
- && mkdir bin envoy \
+ && mkdir bin envoy state \
  && ln -s ../lib/sluice/dist/main.js bin/sluice \
  && ln -s /usr/local/lib/sluice/dist/main.js envoy/ratelimit
 
@@ -44,6 +44,10 @@ COPY --from=build /build/dist /usr/local/lib/sluice/dist
 COPY --from=build /build/bin/ /usr/local/bin/
 # Where deployments of envoyproxy/ratelimit expect it.
 COPY --from=build /build/envoy/ /bin/
+# The default of the setting `data`. A new volume takes its owner from this directory.
+COPY --from=build --chown=65532:65532 /build/state /var/lib/sluice
+ENV STATE_DIRECTORY=/var/lib/sluice
+VOLUME /var/lib/sluice
 # Node alone gives its heap 256 MiB even in a smaller container. The other half is for buffers and Node itself.
 ENV NODE_OPTIONS=--max-old-space-size-percentage=50
 # Log collectors read the output of a container even if it has a terminal.

@@ -11,6 +11,7 @@ import type { Rate } from '../base/vocabulary/rates.ts';
 import { withCalendar } from '../base/vocabulary/rates.ts';
 import type { SharingName } from '../base/vocabulary/sharings.ts';
 import type { ConditionMap } from './conditions.ts';
+import type { DataDefaults } from './data-defaults.ts';
 import type { ClientPattern, KeySource } from './key-sources.ts';
 import type { PrivateListener } from './listener-tokens.ts';
 import type { Validity } from './pem-files.ts';
@@ -62,6 +63,11 @@ export interface Config
   readonly limits: ReadonlyMap<string, LimitConfig>;
   /** The content of the PEM files that the configuration refers to, by absolute path. */
   readonly pemFiles: ReadonlyMap<string, string>;
+  /** Where the program saves its data if `data` is not set. */
+  readonly dataDefaults?: DataDefaults & {
+    /** Whether a flag or an environment variable sets `listen` or `admin.listen`. */
+    readonly hasVariableAddress: boolean;
+  };
   /** Only after a reload: the listeners that have had a token, and stay closed without one. */
   readonly closedListeners?: readonly PrivateListener[];
 }

@@ -10,8 +10,11 @@ import { formatSize } from '../base/units.ts';
 import { buildConfig } from './build-config.ts';
 import { checkSemantics } from './checks/check-config.ts';
 import type { Address, Config } from './config.ts';
+import { deepFreeze } from './config.ts';
 import type { ConfigError, ErrorDescription } from './config-errors.ts';
 import { ConfigErrorList } from './config-errors.ts';
+import type { DataDefaults } from './data-defaults.ts';
+import { hasAddressFromEnv } from './data-defaults.ts';
 import type { ConfigExtension } from './extension.ts';
 import { loadExtensions } from './extension.ts';
 import type { PrivateListener } from './listener-tokens.ts';
@@ -49,9 +52,11 @@ export interface LoadOptions extends ListenerFlags {
   readonly closedListeners?: readonly PrivateListener[] | undefined;
   /** The services that read files of their own. Without an extension, its files are not read. */
   readonly extensions?: readonly ConfigExtension[];
+  /** Without it, nothing is saved unless `data` is set. */
+  readonly dataDefaults?: DataDefaults | undefined;
 }
 
-interface ObjectOptions extends Pick<LoadOptions, 'extensions'> {
+interface ObjectOptions extends Pick<LoadOptions, 'extensions' | 'dataDefaults'> {
   /** The variables that `${NAME}` refers to. Without them, all texts are literal. */
   readonly env?: Env | undefined;
 }
@@ -172,8 +177,9 @@ function loadSource(source: SettingsSource, findings: Findings, options: LoadOpt
 
   const pem = new PemFiles(dirname(fileName));
   const routeIndex = new RouteIndex(settings);
-  const reload = { isReload: options.isReload, closedListeners: options.closedListeners };
-  const context = { file: settings, routeIndex, places, errors, warnings, pem, ...reload };
+  const { isReload, closedListeners, dataDefaults } = options;
+  const start = { isReload, closedListeners, dataDefaults };
+  const context = { file: settings, routeIndex, places, errors, warnings, pem, ...start };
   checkSemantics(context);
   const extensionData = loadExtensions(options.extensions ?? [], context);
 
@@ -183,7 +189,11 @@ function loadSource(source: SettingsSource, findings: Findings, options: LoadOpt
   };
   if (!errors.empty) return { errors: errors.sorted().map(locate), adminListen: admin.listen };
 
-  const config = buildConfig(settings, pem, extensionData);
+  const hasVariableAddress = flagsByPath.size > 0 || hasAddressFromEnv(source);
+  const config = deepFreeze({
+    ...buildConfig(settings, pem, extensionData),
+    ...(dataDefaults && { dataDefaults: { ...dataDefaults, hasVariableAddress } }),
+  });
   return { config, warnings: warnings.sorted().map(locate) };
 }
 

@@ -6,6 +6,7 @@
 import type { Address, Config } from './config.ts';
 import type { ConfigError } from './config-errors.ts';
 import { formatConfigError, withHint } from './config-errors.ts';
+import { dataDefaultsOf } from './data-defaults.ts';
 import type { ConfigExtension } from './extension.ts';
 import { loadConfigFile, validateConfig } from './load-config.ts';
 import type { Env } from './reading/env-references.ts';
@@ -67,7 +68,7 @@ const FLAG_HINTS: Readonly<Record<string, string>> = {
     '127.0.0.1:7946',
   'unsigned-peers': 'set SLUICE_PEER_SECRET to the same value on all instances',
   'no-redis': 'use --redis redis://127.0.0.1:6379',
-  'forgotten-quota': 'use --redis, or a configuration file with data: <directory>',
+  'forgotten-quota': 'use --redis, or a configuration file',
   'large-fleet':
     'use --redis instead of --peers; see docs/guides/size-a-fleet.md#maximum-fleet-size',
   'made-up-keys': 'use a configuration file, and add a limit with key: ip',
@@ -91,7 +92,8 @@ export function quickConfig(
 
   const file = { ...instanceSettings(flags), ...(proxy && proxySettings(proxy)) };
   // The texts are literal, because the shell has already inserted variables.
-  const result = validateConfig(file, 'flags', { extensions });
+  const dataDefaults = dataDefaultsOf(flags.env);
+  const result = validateConfig(file, 'flags', { extensions, dataDefaults });
   const lines = (found: readonly ConfigError[]): string[] =>
     found.map((error) => line(error, flags));
   if ('errors' in result) return { errors: lines(result.errors) };

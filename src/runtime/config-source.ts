@@ -3,6 +3,7 @@
  * Commands and reloads use these functions, so that all of them report the same errors.
  */
 
+import { dataDefaultsOf } from '../config/data-defaults.ts';
 import type { ConfigExtension } from '../config/extension.ts';
 import type { ListenerFlags, LoadOptions } from '../config/load-config.ts';
 import { loadConfigFile } from '../config/load-config.ts';
@@ -32,10 +33,15 @@ export interface FlagSource extends QuickFlags {
 export function loadFromFile(
   file: string,
   env: Env,
-  { listen, admin, isReload, closedListeners }: Omit<LoadOptions, 'extensions'> = {},
+  {
+    listen,
+    admin,
+    isReload,
+    closedListeners,
+  }: Omit<LoadOptions, 'extensions' | 'dataDefaults'> = {},
 ): ReturnType<typeof loadConfigFile> {
   const options = { listen, admin, isReload, closedListeners, extensions: EXTENSIONS };
-  return loadConfigFile(file, env, options);
+  return loadConfigFile(file, env, { ...options, dataDefaults: dataDefaultsOf(env, file) });
 }
 
 /** Creates a configuration without a file. Errors are a part of the result. */

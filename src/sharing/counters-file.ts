@@ -5,6 +5,7 @@ import type { Config, LimitConfig } from '../config/config.ts';
 import type { DataFileOptions } from './data-file.ts';
 import { DataFile } from './data-file.ts';
 import type { DataFileContent } from './data-format.ts';
+import { hasLongCounter } from './long-counters.ts';
 
 /**
  * A counter in a copy or a data file: its name, the four fields of its policy, and its state. The
@@ -56,6 +57,7 @@ export function countersFile(
       isWellFormed,
       isLasting,
       read,
+      needsFile: () => hasLongCounter(options, read),
       restore(counters, savedAt) {
         warnOfMovedLimits(counters);
         return restore(counters, savedAt);

@@ -1,11 +1,13 @@
 /** A file in the `data` directory, in which counters or records survive a restart. */
-import { mkdir, open, rename } from 'node:fs/promises';
-import { join } from 'node:path';
+import { constants, copyFile, mkdir, open, rename } from 'node:fs/promises';
+import { basename, join } from 'node:path';
 import type { Clock, Timer } from '../base/clock.ts';
 import { withDeadline } from '../base/clock.ts';
 import { codeOf, isBug, reasonOf, SluiceError, WireError } from '../base/errors.ts';
 import type { ErrorLog, Logger } from '../base/logger.ts';
 import { OutageLog } from '../base/logger.ts';
+import type { DataUse } from './data-claim.ts';
+import { claimFile } from './data-claim.ts';
 import type { DataFileContent } from './data-format.ts';
 import { loadItems, writeItems } from './data-format.ts';
 import type { DataStatus } from './data-status.ts';
@@ -21,6 +23,8 @@ export interface DataFileOptions {
   readonly logger: Logger;
   readonly errors: ErrorLog;
   readonly status: DataStatus;
+  /** Without it, the file is always written, and no other instance may use the directory. */
+  readonly dataUse?: DataUse | undefined;
 }
 
 const SAVE_EVERY_MS = 5_000;
@@ -36,16 +40,25 @@ const SAVE_WAIT_MS = 8_000;
 const UNREADABLE_HINT =
   'give this user read access to the file, run the Sluice version that wrote ' +
   'it, or move the file away to start without its content';
+/** The errors of a place where this user cannot create files at all. */
+const NO_PLACE: readonly unknown[] = ['EROFS', 'EACCES', 'EPERM', 'ENOENT', 'ENOTDIR'];
+const LOCKED =
+  'another running instance uses this file (give each instance a data directory of its own)';
 
 /**
  * Saves its content every 5 seconds and on request, by replacing the file as a whole. It never
  * replaces a file that it has not read to the end: a damaged file gets another name first, and an
- * unreadable file is left alone until the next start.
+ * unreadable file is left alone until the next start. While another running instance has the lock
+ * of the file, saves fail.
  */
 export class DataFile<Item> {
   readonly #options: DataFileOptions;
   readonly #content: DataFileContent<Item>;
-  readonly #path: string;
+  /** A claim can select another name than the one in the options. */
+  #path: string;
+  #lock: AsyncDisposable | undefined;
+  /** Whether the file exists. It is then kept up to date, even if nothing in it needs a file. */
+  #exists = false;
   readonly #log: OutageLog;
   #timer: Timer | undefined;
   /** The latest save, which may be waiting or in progress. It resolves like {@link save}. */
@@ -55,7 +68,7 @@ export class DataFile<Item> {
   /** Why the file must not be replaced. It is undefined once all of its items are safe. */
   #protection: string | undefined = 'the file is still being loaded';
   #isClosed = false;
-  #savedDigest: number | undefined;
+  #savedDigest: string | undefined;
 
   constructor(options: DataFileOptions, content: DataFileContent<Item>) {
     this.#options = options;
@@ -76,9 +89,7 @@ export class DataFile<Item> {
    * @throws SluiceError SLUICE_DATA_UNREADABLE if a required file is unreadable or newer
    */
   async start(): Promise<void> {
-    const { clock, status, isRequired } = this.#options;
-    status.used(this.#path);
-
+    const { clock, isRequired } = this.#options;
     const loaded = this.#load().finally(() => this.#saveAfter(SAVE_EVERY_MS));
     const waited = new Promise<undefined>((resolve) => {
       clock.after(LOAD_WAIT_MS, () => resolve(undefined));
@@ -105,24 +116,76 @@ export class DataFile<Item> {
     this.#isClosed = true;
     this.#timer?.cancel();
     if (this.#protection === undefined) await this.#queueSave();
+    await this.#unlock();
+  }
+
+  /** Copies the file to a name with this label. Resolves with that path, unless it fails. */
+  async keepCopy(label: string): Promise<string | undefined> {
+    const keptAs = `${this.#path}.${label}-${this.#options.clock.now()}`;
+    return copyFile(this.#path, keptAs, constants.COPYFILE_EXCL).then(
+      () => keptAs,
+      () => undefined,
+    );
   }
 
   /** Resolves with the reason if the file is unreadable. A missing or damaged file is not. */
   async #load(): Promise<string | undefined> {
     try {
-      await loadItems(this.#path, this.#content);
+      if (await this.#claimAtStart()) await this.#loadIfPresent();
     } catch (error) {
       if (isDamage(error)) {
+        this.#exists = true;
         await this.#setAside(reasonOf(error));
         return undefined;
       }
-      if (!isMissing(error)) {
-        this.#leaveAlone(error);
-        return reasonOf(error);
-      }
+      this.#leaveAlone(error);
+      return reasonOf(error);
     }
+    // An instance with nothing to keep leaves no trace, not even a lock.
+    if (!this.#exists || this.#isClosed) await this.#unlock();
     this.#protection = undefined;
     return undefined;
+  }
+
+  /**
+   * Resolves with false if the directory is the default, and cannot be listed. Nobody has asked for
+   * that directory, so it must not prevent the start. Saves report the reason.
+   */
+  async #claimAtStart(): Promise<boolean> {
+    try {
+      await this.#claim();
+      return true;
+    } catch (error) {
+      this.#options.errors.reportIfBug('data file', error);
+      return this.#options.dataUse?.isDefault !== true;
+    }
+  }
+
+  async #claim(): Promise<void> {
+    const { dataUse, status } = this.#options;
+    if (dataUse !== undefined) {
+      const { path, lock } = await claimFile(this.#options, dataUse);
+      // A failure of the former path would otherwise be reported forever.
+      if (path !== this.#path) status.saved(this.#path);
+      this.#path = path;
+      this.#lock = lock;
+    }
+    status.used(this.#path);
+  }
+
+  async #unlock(): Promise<void> {
+    const lock = this.#lock;
+    this.#lock = undefined;
+    await lock?.[Symbol.asyncDispose]();
+  }
+
+  async #loadIfPresent(): Promise<void> {
+    try {
+      await loadItems(this.#path, this.#content);
+      this.#exists = true;
+    } catch (error) {
+      if (!isMissing(error)) throw error;
+    }
   }
 
   /** Keeps a damaged file under another name. If that fails, the file is left alone. */
@@ -195,11 +258,12 @@ export class DataFile<Item> {
 
     try {
       this.#savedDigest = undefined;
-      await this.#replaceFile();
+      if (await this.#needsFile()) await this.#replaceFile();
     } catch (error) {
       this.#options.errors.reportIfBug('data file', error);
       this.#log.failed(reasonOf(error));
-      status.failed(this.#path, reasonOf(error));
+      if (this.#lacksDirectory(error)) status.notKept(this.#path, reasonOf(error));
+      else status.failed(this.#path, reasonOf(error));
       return reasonOf(error);
     }
     this.#savedDigest = digest;
@@ -208,12 +272,41 @@ export class DataFile<Item> {
     return undefined;
   }
 
+  /** A default directory in a read-only place is no failure of a disk, and raises no alert. */
+  #lacksDirectory(error: unknown): boolean {
+    const isDefault = this.#options.dataUse?.isDefault === true;
+    return isDefault && !this.#exists && NO_PLACE.includes(codeOf(error));
+  }
+
+  async #needsFile(): Promise<boolean> {
+    if (this.#exists || this.#options.dataUse?.isDefault !== true) return true;
+    return (await this.#content.needsFile?.()) ?? true;
+  }
+
   async #replaceFile(): Promise<void> {
-    const { directory, clock } = this.#options;
+    const { directory, clock, dataUse } = this.#options;
     await createDirectory(directory);
-    await writeItems(`${this.#path}.new`, this.#content, clock.now());
+    if (dataUse !== undefined && this.#lock === undefined) await this.#claimForSave();
+
+    const savedAt = this.#content.date?.() ?? clock.now();
+    const owner = dataUse && { ...dataUse.owner, fileName: basename(this.#path) };
+    await writeItems(`${this.#path}.new`, this.#content, savedAt, owner);
     await rename(`${this.#path}.new`, this.#path);
+    this.#exists = true;
     await flushDirectory(directory);
+  }
+
+  /** Without the lock, another instance may have written the file, so it is loaded once more. */
+  async #claimForSave(): Promise<void> {
+    await this.#claim();
+    if (this.#lock === undefined) throw new SluiceError('SLUICE_DATA_UNREADABLE', LOCKED);
+
+    try {
+      await this.#loadIfPresent();
+    } catch (error) {
+      await this.#unlock();
+      throw error;
+    }
   }
 }
 

@@ -1,10 +1,12 @@
 /**
  * Reads and writes the format of the files in the `data` directory. Each line is JSON. The first
- * line has the format and the time of the save, the following lines have pages of items, and the
- * last line marks the end.
+ * line has the format, the time of the save and optionally the owner. The following lines have
+ * pages of items, and the last line marks the end.
  */
 import { constants, open, rm } from 'node:fs/promises';
 import { codeOf, SluiceError } from '../base/errors.ts';
+import type { DataOwner } from './data-owner.ts';
+import { isDataOwner } from './data-owner.ts';
 
 /** What a file contains: a list of items that can be written as JSON. */
 export interface DataFileContent<Item> {
@@ -18,8 +20,12 @@ export interface DataFileContent<Item> {
   isLasting?(item: Item): boolean;
   /** Receives a page of loaded items, and the time of their save in Unix milliseconds. */
   restore(items: readonly Item[], savedAt: number): Promise<void>;
-  /** Returns a number that changes with the items. Without this method, they are always saved. */
-  digest?(): number;
+  /** Returns a value that changes with the items. Without this method, they are always saved. */
+  digest?(): string;
+  /** Returns whether the items are a reason to create a file in the default directory. */
+  needsFile?(): Promise<boolean>;
+  /** Returns the time of the save, if the items may be older than the present. */
+  date?(): number;
 }
 
 const VERSION = 1;
@@ -69,6 +75,19 @@ export async function hasItems(path: string): Promise<boolean> {
   }
 }
 
+/** Returns the owner of a file, or undefined if the file names none or cannot be read. */
+export async function readOwner(path: string): Promise<DataOwner | undefined> {
+  try {
+    for await (const header of jsonLines(path)) {
+      const [, , owner]: readonly unknown[] = Array.isArray(header) ? header : [];
+      return isDataOwner(owner) ? owner : undefined;
+    }
+  } catch {
+    // The instance that loads the file reports why it is unreadable.
+  }
+  return undefined;
+}
+
 /**
  * Writes all lasting items to a new file, and flushes it to the disk.
  *
@@ -78,6 +97,7 @@ export async function writeItems<Item>(
   path: string,
   content: DataFileContent<Item>,
   savedAt: number,
+  owner?: DataOwner,
 ): Promise<void> {
   // The file is always new, because what a crash or another user has left there may be a link.
   await rm(path, { force: true });
@@ -85,7 +105,8 @@ export async function writeItems<Item>(
   const writeLine = (json: unknown) => file.appendFile(`${JSON.stringify(json)}\n`);
   const isLasting = (item: Item): boolean => content.isLasting?.(item) ?? true;
 
-  await writeLine([formatOf(content.name), savedAt]);
+  const header = [formatOf(content.name), savedAt];
+  await writeLine(owner === undefined ? header : [...header, owner]);
 
   // Pages are filtered when they are full, so that each step examines a bounded number of items.
   let page: Item[] = [];

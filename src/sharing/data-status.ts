@@ -2,25 +2,23 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from '../base/logger.ts';
-import type { Config } from '../config/config.ts';
 import { hasItems } from './data-format.ts';
+import { isLocked } from './data-lock.ts';
 
-/** The name of a data file consists of its content and a port. */
-const FILE_NAME = /^(records|local|leader|random-leaders)-\d+$/;
+/** The name of a data file consists of its content, a port, and sometimes a hash of its owner. */
+const FILE_NAME = /^(?<content>records|local|leader|random-leaders)-\d+(\.[\da-f]+)?$/;
 
-/**
- * Returns the port that distinguishes the files of instances on one machine. It is the admin port,
- * which a switch to HTTPS does not change. An admin listener without a fixed port distinguishes
- * nothing, so the port of `listen` then takes its place.
- */
-export function dataPortOf({ admin, listen }: Config): number {
-  return admin.listen.port === 0 ? listen.port : admin.listen.port;
+/** Returns `records` or a sharing strategy for the name of a data file, and otherwise undefined. */
+export function contentOfName(name: string): string | undefined {
+  return FILE_NAME.exec(name)?.groups?.['content'];
 }
 
 /** The files of one instance report here, for its metrics, its dashboard and its log. */
 export class DataStatus {
   readonly #usedPaths = new Set<string>();
   readonly #reasonsByPath = new Map<string, string>();
+  /** Why files cannot be created in the default directory, by path. */
+  readonly #notKept = new Map<string, string>();
   #failedSaves = 0;
 
   /** The number of saves that have failed, or were left out to protect an unreadable file. */
@@ -33,6 +31,11 @@ export class DataStatus {
     return Array.from(this.#reasonsByPath, ([file, reason]) => ({ file, reason }));
   }
 
+  /** Why the default directory is unusable, if there is something to keep in it. */
+  get whyNoDirectory(): string | undefined {
+    return this.#notKept.values().next().value;
+  }
+
   /** Notes that this instance loads and saves a file. */
   used(path: string): void {
     this.#usedPaths.add(path);
@@ -41,17 +44,24 @@ export class DataStatus {
   /** Notes that a file is up to date. */
   saved(path: string): void {
     this.#reasonsByPath.delete(path);
+    this.#notKept.delete(path);
+  }
+
+  /** Notes that a file cannot be created, because the default directory is unusable. */
+  notKept(path: string, reason: string): void {
+    this.#notKept.set(path, reason);
   }
 
   /** Notes that a file was not saved. */
   failed(path: string, reason: string): void {
     this.#failedSaves++;
+    this.#notKept.delete(path);
     this.#reasonsByPath.set(path, reason);
   }
 
   /**
-   * Warns of each file with counters or records that this instance has not loaded. It does not
-   * take such a file over, because the file may belong to another instance that is running.
+   * Warns of each file with counters or records that no running instance uses. This instance has
+   * not recognized the file as its own, so it may belong to a neighbor that is stopped.
    */
   async warnOfUnusedFiles(directory: string, logger: Logger): Promise<void> {
     // A directory that is missing or inaccessible is reported by the files in it.
@@ -60,10 +70,11 @@ export class DataStatus {
     for (const name of names) {
       const file = join(directory, name);
       if (!FILE_NAME.test(name) || this.#usedPaths.has(file) || !(await hasItems(file))) continue;
+      if (await isLocked(file)) continue;
 
       const lost = name.startsWith('records') ? 'customers, blocks and overrides' : 'counters';
       const hint =
-        'if you changed the admin port or the peer port, stop the instance and put the ' +
+        'if the file belongs to this instance, stop the instance and put its ' +
         'new port in the file name; if you changed the sharing strategy, the quotas ' +
         'start from zero; delete the file if it is obsolete';
       logger.warn(

@@ -11,6 +11,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { formatConfigError } from '../../src/config/config-errors.ts';
+import { dataDefaultsOf } from '../../src/config/data-defaults.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import type { Block } from '../support/docs/markdown.ts';
 import { allPages, ROOT } from '../support/docs/markdown.ts';
@@ -43,7 +44,7 @@ function errorsOf(block: Block, name: string): readonly string[] {
   const text = withFiles(complete, files)
     .replace('country.mmdb', COUNTRIES)
     .replaceAll(/\{ file: ([\w-]+\.txt) \}/g, `{ file: ${ADDRESSES}/$1 }`);
-  const result = loadConfig(text, name, ENV);
+  const result = loadConfig(text, name, ENV, { dataDefaults: dataDefaultsOf(ENV, name) });
   if ('errors' in result) return result.errors.map(formatConfigError);
   if (block.info === 'yaml') return result.warnings.map(formatConfigError);
 

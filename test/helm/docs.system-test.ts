@@ -57,7 +57,8 @@ describe('routes and limits in the documentation', { concurrency: 2 }, () => {
       // In a flow mapping, the braces of a variable are not valid YAML.
       const complete = completed(text).replaceAll(/\$\{\w+\}/g, 'a-variable');
       const { upstreams, routes, limits } = parse(complete);
-      const rendered = await render({ values: { config: { upstreams, routes, limits } } });
+      const config = { upstreams, routes, limits };
+      const rendered = await render({ values: { config, persistence: { enabled: false } } });
 
       const inPods = parse(renderedConfig(rendered));
       assert.deepEqual(inPods.routes, routes);

@@ -14,9 +14,9 @@ const MIN_DURABLE_WINDOW_MS = DAY_MS;
 
 /** Warns once for a limit that has a window of a day or more, and its counters only in memory. */
 export function checkDurability(limit: LimitShape, path: string, context: ValidationContext): void {
-  const { file, places, warnings } = context;
+  const { file, places, warnings, dataDefaults } = context;
   const sharing = sharingOf(limit, file);
-  const isSaved = file.data !== undefined && !isReplicated(sharing);
+  const isSaved = (file.data ?? dataDefaults) !== undefined && !isReplicated(sharing);
   if (sharing === 'redis' || isSaved) return;
 
   for (const [ratePath, rates] of ratesByPath(limit, path)) {
@@ -49,10 +49,7 @@ function ratesByPath(limit: LimitShape, path: string): ReadonlyMap<string, reado
 
 function hintFor(sharing: SharingName, hasRedis: boolean): string {
   if (isReplicated(sharing)) {
-    return (
-      `${sharing} cannot save counters; use sharing: redis, or random-leaders with a data ` +
-      'directory'
-    );
+    return `${sharing} cannot save counters; use sharing: redis or random-leaders`;
   }
   const useRedis = hasRedis ? 'set sharing: redis' : 'use redis';
   return `add data: <directory> to save the counters, or ${useRedis}`;

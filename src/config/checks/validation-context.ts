@@ -1,5 +1,6 @@
 /** What the checks in `check-*.ts` examine, and how they report their findings. */
 import type { ConfigErrorList } from '../config-errors.ts';
+import type { DataDefaults } from '../data-defaults.ts';
 import type { PrivateListener } from '../listener-tokens.ts';
 import type { PemFiles } from '../pem-files.ts';
 import type { Places } from '../reading/places.ts';
@@ -19,6 +20,8 @@ export interface ValidationContext {
   readonly isReload?: boolean | undefined;
   /** At a reload: the listeners that stay closed, even if the configuration has no token. */
   readonly closedListeners?: readonly PrivateListener[] | undefined;
+  /** Where data is saved if `data` is not set. */
+  readonly dataDefaults?: DataDefaults | undefined;
 }
 
 /** Reports findings of one kind. A path names a setting, such as `limits/per-client/rate`. */

@@ -10,7 +10,7 @@ import { addToDigest, fingerprintOf, VERSIONS_PER_MS, winsOver } from './record-
  * Records are obsolete 30 days after they have expired, and are then removed. Until then, another
  * instance could have an older version that does not expire.
  */
-const KEEP_MS = 30 * DAY_MS;
+export const KEEP_MS = 30 * DAY_MS;
 /** The number of records that a search examines in one iteration of the event loop. */
 export const RECORDS_PER_ITERATION = 5_000;
 

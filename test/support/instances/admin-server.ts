@@ -153,6 +153,7 @@ export function adminStandIns({
     saveRecords: async () => undefined,
     unsavedFiles: () => [],
     usageGap: () => undefined,
+    whyNoDataDirectory: () => undefined,
     lastReload: () => undefined,
     adminPort: () => 9088,
     fingerprint: () => '0123abcd',

@@ -1,0 +1,106 @@
+/**
+ * Keeps two running instances from writing the same data file.
+ *
+ * Node.js cannot lock files. A file with a process ID is no substitute, because IDs repeat after a
+ * reboot, and each container has the ID 1. The holder of a lock therefore listens on a Unix socket
+ * beside the file. The kernel refuses connections as soon as that process has ended, however it
+ * has ended, and also for other containers with the same volume.
+ *
+ * Each contender has a socket of its own, so that nobody has to replace a socket that a crash has
+ * left. A contender first listens, and then looks for others. Of two contenders, at least one
+ * therefore sees the other, and withdraws.
+ */
+import { once } from 'node:events';
+import { open, readdir, rm } from 'node:fs/promises';
+import { connect, createServer } from 'node:net';
+import { basename, dirname, join } from 'node:path';
+import type { Clock } from '../base/clock.ts';
+import { sleep } from '../base/clock.ts';
+import { codeOf } from '../base/errors.ts';
+import type { Random } from '../base/random.ts';
+
+/** Contenders that have seen each other try again, each after a random pause. */
+const MAX_ATTEMPTS = 10;
+const MAX_PAUSE_MS = 50;
+/** The longest path of a socket that all systems support, in bytes. */
+const MAX_SOCKET_PATH = 103;
+
+/**
+ * Locks a file, which need not exist, until the result is disposed or the process ends. Resolves
+ * with undefined if another instance has the lock.
+ *
+ * If the directory cannot have sockets, as on Windows, the lock is granted without any protection.
+ */
+export async function lockFile(
+  path: string,
+  clock: Clock,
+  random: Random,
+): Promise<AsyncDisposable | undefined> {
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
+    if (await isLocked(path)) return undefined;
+
+    const ownName = socketPrefixOf(path) + random.hex(8);
+    const socket = await listenOn(dirname(path), ownName).catch(() => new AsyncDisposableStack());
+    if (!(await isLocked(path, ownName))) return socket;
+
+    await socket.disposeAsync();
+    await sleep(clock, Math.ceil(random.next() * MAX_PAUSE_MS));
+  }
+  return undefined;
+}
+
+/**
+ * Returns whether a running instance has locked a file, and removes the sockets of ended ones.
+ *
+ * @param ownName the name of a socket that does not count
+ */
+export async function isLocked(path: string, ownName?: string): Promise<boolean> {
+  const directory = dirname(path);
+  for (const name of await readdir(directory).catch(() => [])) {
+    if (name === ownName || !name.startsWith(socketPrefixOf(path))) continue;
+
+    const outcome = await connectTo(directory, name).catch(codeOf);
+    // The queue of connections fills up while the holder is paused.
+    if (outcome === 'connected' || outcome === 'EAGAIN') return true;
+    if (outcome === 'ECONNREFUSED') await rm(join(directory, name)).catch(() => {});
+  }
+  return false;
+}
+
+function socketPrefixOf(path: string): string {
+  return `.${basename(path)}.lock-`;
+}
+
+async function listenOn(directory: string, name: string): Promise<AsyncDisposableStack> {
+  await using resources = new AsyncDisposableStack();
+  const path = await socketPathOf(directory, name, resources);
+  const server = createServer((socket) => socket.destroy()).unref();
+  // Instances of other users must be able to connect, too.
+  await once(server.listen({ path, exclusive: true, writableAll: true }), 'listening');
+
+  // A connection that cannot be accepted has already served its purpose.
+  server.on('error', () => {});
+  resources.use(server);
+  return resources.move();
+}
+
+async function connectTo(directory: string, name: string): Promise<'connected'> {
+  await using resources = new AsyncDisposableStack();
+  const socket = connect(await socketPathOf(directory, name, resources));
+  await once(socket, 'connect');
+  socket.destroy();
+  return 'connected';
+}
+
+/** If the path is too long for a socket, Linux offers a short one while the directory is open. */
+async function socketPathOf(
+  directory: string,
+  name: string,
+  resources: AsyncDisposableStack,
+): Promise<string> {
+  const path = join(directory, name);
+  if (Buffer.byteLength(path) <= MAX_SOCKET_PATH) return path;
+
+  const { fd } = resources.use(await open(directory));
+  return `/proc/self/fd/${fd}/${name}`;
+}

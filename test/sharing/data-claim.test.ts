@@ -1,0 +1,176 @@
+/** Instances in one directory find their own files, and leave the files of others alone. */
+import assert from 'node:assert/strict';
+import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { beforeEach, describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { systemRandom } from '../../src/base/random.ts';
+import { DataFile } from '../../src/sharing/data-file.ts';
+import { isLocked, lockFile } from '../../src/sharing/data-lock.ts';
+import type { DataOwner } from '../../src/sharing/data-owner.ts';
+import { DataStatus } from '../../src/sharing/data-status.ts';
+import { withoutLinux } from '../support/machine/machine.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
+import { errorLogOf } from '../support/stand-ins/error-log.ts';
+
+describe('instances in one directory', () => {
+  let home: string;
+  let directory: string;
+  beforeEach(() => {
+    home = temporaryFolder('home');
+    directory = join(home, 'sluice-data');
+    for (const name of ['a.yaml', 'b.yaml']) writeFileSync(join(home, name), '');
+  });
+
+  /** Starts an instance whose items are strings. */
+  async function start(port: number, differences: Partial<DataOwner> = {}, isDefault = true) {
+    const address = `127.0.0.1:${port}`;
+    const owner = { config: '../a.yaml', address, isVariable: false, ...differences };
+    const items = new Set<string>();
+    const file = new DataFile<string>(
+      {
+        directory,
+        name: `records-${port}`,
+        isRequired: true,
+        clock: systemClock,
+        logger: silentLogger,
+        errors: errorLogOf(silentLogger),
+        status: new DataStatus(),
+        dataUse: { owner, isDefault, mayHaveLongCounters: () => false, random: systemRandom },
+      },
+      {
+        name: 'records',
+        isWellFormed: (json) => typeof json === 'string',
+        read: () => items,
+        async restore(loaded) {
+          for (const item of loaded) items.add(item);
+        },
+        needsFile: async () => items.size > 0,
+      },
+    );
+    await file.start();
+    return {
+      items: () => [...items].sort(),
+      add(item: string) {
+        items.add(item);
+        return file.save();
+      },
+      stop: () => file.close(),
+    };
+  }
+
+  /** Starts and stops an instance, and returns the items that it has found. */
+  async function visit(item: string, ...settings: Parameters<typeof start>): Promise<string[]> {
+    const instance = await start(...settings);
+    const found = instance.items();
+    assert.equal(await instance.add(item), undefined);
+    await instance.stop();
+    return found;
+  }
+
+  it('take their file to a new port, and leave no copy', async () => {
+    await visit('first', 1);
+    assert.deepEqual(await visit('second', 2), ['first']);
+    assert.deepEqual(await visit('third', 1), ['first', 'second']);
+    assert.deepEqual(readdirSync(directory), ['records-1']);
+  });
+
+  for (const [title, port, owner] of [
+    ['another configuration file', 2, { config: '../b.yaml' }],
+    ['another configuration file and the same port', 1, { config: '../b.yaml' }],
+    ['other flags', 2, { isVariable: true }],
+    ['the same port on another IP address', 1, { isVariable: true, address: '127.0.0.2:1' }],
+  ] as const) {
+    it(`do not take the file of a stopped neighbor with ${title}`, async () => {
+      await visit('a', 1);
+      assert.deepEqual(await visit('b', port, owner), []);
+      assert.deepEqual(await visit('a', 1), ['a']);
+      assert.deepEqual(await visit('b', port, owner), ['b']);
+    });
+  }
+
+  it('keep their files if they swap their ports', async () => {
+    const b = { config: '../b.yaml' };
+    await visit('a', 1);
+    await visit('b', 2, b);
+    assert.deepEqual([await visit('a', 2), await visit('b', 1, b)], [['a'], ['b']]);
+    assert.deepEqual([await visit('a', 2), await visit('b', 1, b)], [['a'], ['b']]);
+  });
+
+  it('keep their file if a flag changes only the admin port', async () => {
+    const flags = { isVariable: true, listen: '0.0.0.0:80' };
+    await visit('a', 1, flags);
+    assert.deepEqual(await visit('a', 2, flags), ['a']);
+  });
+
+  it('keep their file if the configuration file is renamed or moved', async () => {
+    await visit('a', 1);
+    rmSync(join(home, 'a.yaml'));
+    assert.deepEqual(await visit('a', 1, { config: '../b.yaml' }), ['a']);
+    assert.deepEqual(await visit('a', 1, { config: '../release-2/b.yaml' }), ['a']);
+  });
+
+  it('share the file of their port in turn if both name the directory', async () => {
+    await visit('a', 1, {}, false);
+    assert.deepEqual(await visit('a', 1, { config: '../b.yaml' }, false), ['a']);
+  });
+
+  it('use a file without an owner only if it has their port', async () => {
+    mkdirSync(directory);
+    writeFileSync(join(directory, 'records-1'), '["sluice records 1",1]\n["old"]\n"end"\n');
+    assert.deepEqual(await visit('b', 2), []);
+    assert.deepEqual(await visit('a', 1), ['old']);
+  });
+
+  it('do not take the file of a running instance with the same configuration file', async () => {
+    const running = await start(1);
+    await running.add('a');
+    assert.deepEqual(await visit('b', 2), []);
+    await running.stop();
+    assert.deepEqual(await visit('a', 1), ['a']);
+  });
+
+  it('give a former file to only one of two that start at the same moment', async () => {
+    await visit('a', 1);
+    const both = await Promise.all([start(2), start(3)]);
+    for (const instance of both) await instance.stop();
+    assert.deepEqual(
+      both.flatMap(({ items }) => items()),
+      ['a'],
+    );
+  });
+
+  it('with the same settings write one after the other, and lose nothing', async () => {
+    const old = await start(1);
+    await old.add('a');
+    const successor = await start(1);
+    assert.match(String(await successor.add('b')), /another running instance uses this file/);
+    await old.add('c');
+    await old.stop();
+
+    assert.equal(await successor.add('d'), undefined);
+    await successor.stop();
+    assert.deepEqual(await visit('a', 1), ['a', 'b', 'c', 'd']);
+  });
+});
+
+describe('the lock of a file', () => {
+  async function contend(directory: string): Promise<void> {
+    const path = join(directory, 'records-1');
+    const attempts = Array.from({ length: 3 }, () => lockFile(path, systemClock, systemRandom));
+    const [lock, ...others] = (await Promise.all(attempts)).filter((each) => each !== undefined);
+    assert.deepEqual([others, await isLocked(path), await isLocked(`${path}0`)], [[], true, false]);
+
+    await lock?.[Symbol.asyncDispose]();
+    assert.deepEqual(readdirSync(directory), []);
+  }
+
+  it('goes to one of several contenders', () => contend(temporaryFolder('data')));
+
+  it('works if the path is too long for a socket', { skip: withoutLinux }, async () => {
+    const directory = join(temporaryFolder('data'), 'long'.repeat(40));
+    mkdirSync(directory);
+    await contend(directory);
+  });
+});
