@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import type { Config } from '../../src/config/config.ts';
-import { loadConfigFile } from '../../src/config/load-config.ts';
 import { planReload } from '../../src/config/plan-reload.ts';
 import { quickConfig } from '../../src/config/quick-config.ts';
+import { loadFromFile } from '../../src/runtime/config-source.ts';
 import { planInThread } from '../../src/runtime/reload-thread.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { countLookupsDuring } from '../support/time/count-lookups.ts';
@@ -28,7 +28,7 @@ function write(prefix: string, routes = 2): void {
 }
 
 function load(): Config {
-  const result = loadConfigFile(file, process.env);
+  const result = loadFromFile(file, process.env);
   assert.ok('config' in result);
   return result.config;
 }
