@@ -13,7 +13,7 @@ export interface DataDefaults {
 
 const DIRECTORY_NAME = 'sluice-data';
 
-/** The settings whose ports can be in the name of a data file, or tell two instances apart. */
+/** The settings whose ports can be in the name of a data file, or distinguish two instances. */
 const ADDRESS_PATHS = [['listen'], ['admin', 'listen']] as const;
 
 /**

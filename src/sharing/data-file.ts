@@ -148,8 +148,8 @@ export class DataFile<Item> {
   }
 
   /**
-   * Resolves with false if the directory is the default, and cannot be listed. Nobody has asked for
-   * that directory, so it must not prevent the start. Saves report the reason.
+   * Resolves with false if the directory is the default, and cannot be listed. The user has not
+   * asked for that directory, so it must not prevent the start. Saves report the reason.
    */
   async #claimAtStart(): Promise<boolean> {
     try {
@@ -272,7 +272,7 @@ export class DataFile<Item> {
     return undefined;
   }
 
-  /** A default directory in a read-only place is no failure of a disk, and raises no alert. */
+  /** A default directory in a read-only place is not a disk failure, and raises no alert. */
   #lacksDirectory(error: unknown): boolean {
     const isDefault = this.#options.dataUse?.isDefault === true;
     return isDefault && !this.#exists && NO_PLACE.includes(codeOf(error));

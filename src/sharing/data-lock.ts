@@ -1,12 +1,12 @@
 /**
  * Keeps two running instances from writing the same data file.
  *
- * Node.js cannot lock files. A file with a process ID is no substitute, because IDs repeat after a
+ * Node.js cannot lock files. A file with a process ID does not work, because IDs repeat after a
  * reboot, and each container has the ID 1. The holder of a lock therefore listens on a Unix socket
  * beside the file. The kernel refuses connections as soon as that process has ended, however it
  * has ended, and also for other containers with the same volume.
  *
- * Each contender has a socket of its own, so that nobody has to replace a socket that a crash has
+ * Each contender has a socket of its own, so that none has to replace a socket that a crash has
  * left. A contender first listens, and then looks for others. Of two contenders, at least one
  * therefore sees the other, and withdraws.
  */
