@@ -15,6 +15,7 @@ export const MAIN_PATH = {
 /** Values of the chart, with the parts that tests read. */
 export interface Values {
   readonly replicaCount?: number;
+  readonly persistence?: { readonly enabled: boolean };
   readonly httpRoute?: {
     readonly parentRefs: readonly { readonly name: string; readonly namespace: string }[];
   };
