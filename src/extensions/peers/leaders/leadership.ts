@@ -217,6 +217,7 @@ export class Leadership {
     for (const { number, createdAt } of partitions.all) {
       yield* ledger.readForFile(number, createdAt);
     }
+    yield* this.offers.waitingCounters();
   }
 
   /** Yields the counters that no running peer is known to have. Call it after {@link leave}. */
@@ -321,6 +322,7 @@ export class Leadership {
     this.#reports.send(this.#tick);
     this.#replication.sendChanges();
     void this.offers.returnCounters();
+    void this.offers.offerWaiting();
   }
 
   #setTicked(): void {

@@ -42,6 +42,12 @@ class Pair extends LeaderBench {
     return this.wait(sleep(this.clock, durationMs));
   }
 
+  /** Offers the waiting pages of the file in each tick, as a running instance does. */
+  offerWaitingFor(durationMs: number): Promise<void> {
+    this.clock.every(100, () => void this.#offers.offerWaiting());
+    return this.wait(sleep(this.clock, durationMs));
+  }
+
   #offersOn({ context }: BenchInstance): CounterOffers {
     const warn = (_fields: object, message: string): void => void this.warnings.push(message);
     const logger = { ...silentLogger, warn };
@@ -85,12 +91,21 @@ describe('the counters of a file', () => {
     assert.deepEqual(pair.leader.requests, { received: 3, mostUnanswered: 1 });
   });
 
-  it('are dropped with a warning if no instance leads', async () => {
+  it('wait with one warning if no instance leads, and then arrive one page at a time', async () => {
     const pair = new Pair();
+    const { state } = pair.leader.partition;
+    pair.peer.fillPages(2);
     pair.leader.partition.state = { name: 'following' };
     await pair.offerFile(1);
+    assert.equal(pair.warnings.length, 1);
+    assert.match(pair.warnings.join(), /saved counters wait/);
 
-    assert.match(pair.warnings.join(), /saved counters are dropped/);
+    pair.leader.partition.state = state;
+    pair.leader.responseMs = 1_000;
+    await pair.offerWaitingFor(5_000);
+
+    assert.equal(pair.leader.countCounters(), pair.peer.countCounters());
+    assert.equal(pair.leader.requests.mostUnanswered, 1);
   });
 });
 

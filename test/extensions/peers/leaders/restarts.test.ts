@@ -1,6 +1,7 @@
 /** What becomes of the counters of instances that stop, with and without data files. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { Candidates } from '../../../../src/extensions/peers/leaders/candidates/candidates.ts';
 import { partitionOf } from '../../../../src/extensions/peers/leaders/ledger.ts';
 import type { SavedCounter } from '../../../../src/sharing/counters-file.ts';
 import type { Leader } from './leader-fleet.ts';
@@ -117,6 +118,57 @@ describe('a restart of all instances with files', () => {
     await fleet.restart([save(fleet.leader), refunded]);
 
     assert.equal(fleet.used, 105);
+  });
+});
+
+describe('an instance that starts long before etcd', () => {
+  /** Restarts the only instance with a file. It may not lead until `etcd.mayLead` is set. */
+  async function restartWithoutEtcd(fleet: Fleet, { savedAt, counters }: SavedFile) {
+    const [instance] = fleet.instances;
+    assert.ok(instance);
+    instance.machine.crash();
+    await fleet.run(100);
+    const etcd: Candidates = {
+      addresses: [],
+      mayLead: false,
+      mustAnswer: true,
+      isWithdrawn: false,
+      isRegistered: () => false,
+      renew: async () => etcd.mayLead,
+    };
+    fleet.candidates = etcd;
+    await fleet.start(instance);
+
+    const loaded = instance.leadership?.offers.offerFile(savedAt, counters);
+    await fleet.run(15_000);
+    await loaded;
+    const startEtcd = (): Promise<void> => {
+      Object.assign(etcd, { addresses: [instance.address], mayLead: true });
+      return fleet.run(3_000);
+    };
+    return { instance, startEtcd };
+  }
+
+  it('uses its saved counters when it may lead', async () => {
+    const fleet = await startFleet(1);
+    await fleet.settle('charge', 500);
+
+    const { instance, startEtcd } = await restartWithoutEtcd(fleet, save(fleet.leader));
+    await startEtcd();
+
+    assert.equal(fleet.used, 500);
+    assert.equal(save(instance).counters.length, 1);
+  });
+
+  it('keeps them in its next file', async () => {
+    const fleet = await startFleet(1);
+    await fleet.settle('charge', 500);
+
+    const first = await restartWithoutEtcd(fleet, save(fleet.leader));
+    const second = await restartWithoutEtcd(fleet, save(first.instance));
+    await second.startEtcd();
+
+    assert.equal(fleet.used, 500);
   });
 });
 
