@@ -107,7 +107,7 @@ test('a file in format 1 is read, with each algorithm', async () => {
   const { strategy, file, warnings } = await start(directory, new VirtualClock(savedAt));
   await file.close();
 
-  assert.deepEqual([...strategy.read()], counters);
+  assert.deepEqual(new Set(strategy.read()), new Set(counters));
   assert.deepEqual(warnings, []);
   assert.deepEqual(readdirSync(directory), ['local-8080'], 'the file does not count as damaged');
 });

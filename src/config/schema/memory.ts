@@ -7,6 +7,7 @@ export const memorySettings = section({ default: {}, reload: 'restart' }, 'Memor
   maxKeys: integer(
     { min: 1, max: 50_000_000, default: 1_000_000 },
     'Maximum number of counters in memory. If there are more, or if the memory for ' +
-      'counters is used up, Sluice evicts the least recently used counters.',
+      'counters is used up, Sluice evicts the least recently used counters, ' +
+      'and prefers those with short windows.',
   ),
 });

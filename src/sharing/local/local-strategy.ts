@@ -186,7 +186,7 @@ export class LocalStrategy implements Strategy {
     const bytes = COUNTER_BYTES + (algorithm.extraBytes?.(next) ?? 0);
     if (entry === undefined) {
       this.#banDurations.add(counter);
-      this.#counters.add(counter, {
+      const added: LocalCounter = {
         policy,
         state: next,
         permits: undefined,
@@ -195,7 +195,8 @@ export class LocalStrategy implements Strategy {
         used: false,
         pinned: false,
         bytes,
-      });
+      };
+      this.#counters.add(counter, added, policy.windowMs);
       return;
     }
 

@@ -285,7 +285,7 @@ export class Replica {
   #create(id: Pick<BucketId, 'counter' | 'bucketMs' | 'bucketCount'>): ReplicaCounter {
     const counter = new ReplicaCounter(id);
     this.#counters.delete(id.counter);
-    this.#counters.add(id.counter, counter);
+    this.#counters.add(id.counter, counter, id.bucketMs * id.bucketCount);
     this.banDurations.add(id.counter);
     return counter;
   }
