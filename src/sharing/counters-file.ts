@@ -1,11 +1,14 @@
 /** Saves the counters of a sharing strategy in the `data` directory. */
 
+import { algorithmOf, policyOf } from '../algorithms/registry.ts';
+import { SluiceError } from '../base/errors.ts';
 import type { SharingName } from '../base/vocabulary/sharings.ts';
 import type { Config, LimitConfig } from '../config/config.ts';
 import type { DataFileOptions } from './data-file.ts';
 import { DataFile } from './data-file.ts';
 import type { DataFileContent } from './data-format.ts';
 import { hasLongCounter } from './long-counters.ts';
+import type { CounterWithState } from './strategy.ts';
 
 /**
  * A counter in a copy or a data file: its name, the four fields of its policy, and its state. The
@@ -31,10 +34,19 @@ export interface CountersFileOptions extends Omit<DataFileOptions, 'name' | 'isR
   readonly limits: Config['limits'];
 }
 
+/** The counters of a strategy. */
+interface CountersContent extends Pick<DataFileContent<SavedCounter>, 'read' | 'restore'> {
+  /** Returns whether a counter of `read` must be left out of the file. */
+  readonly isObsolete?: (counter: SavedCounter) => boolean;
+}
+
 /** Counters with windows up to this length would expire before an instance has restarted. */
 const MIN_WINDOW_MS = 10_000;
 /** The code of the algorithm `concurrency`, whose permits end with the process. */
 const CONCURRENCY_CODE = 'c';
+/** The lengths of the optional parts of a {@link SavedCounter}, including their words. */
+const RESET_FIELDS = 3;
+const TIMES_FIELDS = 4;
 
 /**
  * Creates a file that saves the counters of `read`, and passes them to `restore` at its start. The
@@ -42,26 +54,22 @@ const CONCURRENCY_CODE = 'c';
  */
 export function countersFile(
   options: CountersFileOptions,
-  { read, restore }: Pick<DataFileContent<SavedCounter>, 'read' | 'restore'>,
+  { read, restore, isObsolete }: CountersContent,
 ): DataFile<SavedCounter> {
   const { sharing, port, limits } = options;
   const isRequired = [...limits.values()].some(
     (limit) => limit.sharing === sharing && hasLastingWindow(limit),
   );
-  const warnOfMovedLimits = movedLimitsWarner(options);
 
   return new DataFile(
     { ...options, name: `${sharing}-${port}`, isRequired },
     {
       name: 'counters',
       isWellFormed,
-      isLasting,
+      isLasting: (counter) => isLasting(counter) && !isObsolete?.(counter),
       read,
       needsFile: () => hasLongCounter(options, read),
-      restore(counters, savedAt) {
-        warnOfMovedLimits(counters);
-        return restore(counters, savedAt);
-      },
+      restore,
     },
   );
 }
@@ -72,27 +80,23 @@ function hasLastingWindow(limit: LimitConfig): boolean {
 }
 
 /**
- * Returns a function that warns once for each limit that has saved counters, but now has another
- * sharing strategy. Adding `peers` or `redis` changes the default strategy.
+ * Returns the units of a counter that any strategy has saved. Returns undefined if the counter has
+ * permits, or no state, as after a reset.
+ *
+ * @throws SluiceError SLUICE_DATA_INVALID if the counter is malformed
  */
-function movedLimitsWarner({ sharing, limits, logger }: CountersFileOptions) {
-  const moved = new Map([...limits].filter(([, limit]) => limit.sharing !== sharing));
+export function parseCounter(saved: SavedCounter): CounterWithState | undefined {
+  const [counter, code, limit, periodMs, extra, ...numbers] = saved;
+  const policy = policyOf([code, limit, periodMs, extra]);
+  if (policy?.algorithm === 'concurrency') return undefined;
 
-  return (counters: readonly SavedCounter[]): void => {
-    for (const [counter] of counters) {
-      // The name of a counter begins with the name of its limit.
-      const limit = moved.get(counter.slice(0, counter.indexOf(':')));
-      if (limit === undefined) continue;
-
-      moved.delete(limit.name);
-      const hint = `to keep the saved counters, set sharing: ${sharing} for this limit`;
-      logger.warn(
-        { limit: limit.name, savedWith: sharing, sharing: limit.sharing, hint },
-        'data: the saved counters of a limit are not used, because its sharing strategy has ' +
-          'changed',
-      );
-    }
-  };
+  if (numbers[0] === 'reset') numbers.splice(0, RESET_FIELDS);
+  if (numbers[0] === 'times') numbers.splice(0, TIMES_FIELDS);
+  if (policy === undefined || !numbers.every(Number.isSafeInteger)) {
+    throw new SluiceError('SLUICE_DATA_INVALID', 'a counter is malformed');
+  }
+  if (numbers.length === 0) return undefined;
+  return { counter, policy, state: algorithmOf(policy).stateOf(numbers as number[]) };
 }
 
 /** Checks only the shape of a counter. Its sharing strategy checks the values. */

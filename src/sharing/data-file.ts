@@ -111,6 +111,12 @@ export class DataFile<Item> {
     return withDeadline(this.#options.clock, SAVE_WAIT_MS, this.#queueSave(), late).catch(reasonOf);
   }
 
+  /** Closes the file without saving it, and without creating it. */
+  async abandon(): Promise<void> {
+    this.#protection ??= 'the file is closed';
+    await this.close();
+  }
+
   /** Saves a last time, unless the file still has items that were not loaded. */
   async close(): Promise<void> {
     this.#isClosed = true;

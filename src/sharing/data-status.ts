@@ -75,8 +75,7 @@ export class DataStatus {
       const lost = name.startsWith('records') ? 'customers, blocks and overrides' : 'counters';
       const hint =
         'if the file belongs to this instance, stop the instance and put its ' +
-        'new port in the file name; if you changed the sharing strategy, the quotas ' +
-        'start from zero; delete the file if it is obsolete';
+        'new port in the file name; delete the file if it is obsolete';
       logger.warn(
         { file, hint },
         `data: ignoring the ${lost} in a file that was saved with different settings`,

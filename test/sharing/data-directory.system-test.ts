@@ -150,7 +150,7 @@ describe('the data directory', () => {
     assert.equal(await statusOf(renamed, 'free'), 429);
   });
 
-  it('keeps records, and warns of lost counters, if peers or Redis are added', async () => {
+  it('keeps records if peers or Redis are added', async () => {
     await using first = await start();
     await block(first);
     await statusOf(first, 'free');
@@ -160,8 +160,7 @@ describe('the data directory', () => {
     const { peers } = await peersOfOne();
     for (const settings of [{ peers }, { redis: { url: redis.url, timeout: PATIENCE } }]) {
       await using app = await start(settings);
-      const limits = dataWarnings(app).map(({ limit }) => limit);
-      assert.deepEqual(limits, ['monthly']);
+      assert.deepEqual(dataWarnings(app), []);
       assert.equal(await statusOf(app, 'stolen'), 403);
     }
   });

@@ -85,6 +85,9 @@ export function usesPeers(sharing: SharingName): sharing is ReplicatedSharing | 
 /** The names for which {@link isReplicated} is true. */
 export const REPLICATED_SHARINGS: readonly ReplicatedSharing[] = SHARING_NAMES.filter(isReplicated);
 
+/** The names of the strategies with leaders. */
+export const LEADER_SHARINGS: readonly LeaderSharingName[] = ['leader', 'random-leaders'];
+
 /** The names for which {@link usesPeers} is true. */
 export const PEER_SHARINGS = SHARING_NAMES.filter(usesPeers);
 

@@ -1,14 +1,21 @@
 /** The strategy `local`, which counts in the memory of one instance. */
 import type { Policy, WindowedState } from '../../algorithms/policy.ts';
-import { algorithmOf, policyOf } from '../../algorithms/registry.ts';
+import { algorithmOf } from '../../algorithms/registry.ts';
 import type { Clock, Timer } from '../../base/clock.ts';
-import { SluiceError } from '../../base/errors.ts';
 import type { Telemetry } from '../../base/vocabulary/telemetry.ts';
 import { BanDurations } from '../ban-durations.ts';
 import type { CounterEntry, CounterMemory } from '../counter-map.ts';
 import { CounterMap } from '../counter-map.ts';
 import type { SavedCounter } from '../counters-file.ts';
-import type { Check, CounterView, Decision, Reservation, Strategy } from '../strategy.ts';
+import { parseCounter } from '../counters-file.ts';
+import type {
+  Check,
+  CounterView,
+  CounterWithState,
+  Decision,
+  Reservation,
+  Strategy,
+} from '../strategy.ts';
 
 /** The dependencies and the memory bounds of a {@link LocalStrategy}. */
 export interface LocalStrategyOptions {
@@ -88,35 +95,51 @@ export class LocalStrategy implements Strategy {
     this.#sweeper?.cancel();
   }
 
-  /** All counters, without permits, which end with the process. */
-  *read(): Iterable<SavedCounter> {
+  /** Yields all counters, without permits, which end with the process. */
+  *states(): Iterable<CounterWithState> {
     for (const [counter, { policy, state }] of this.#counters.entries()) {
-      if (state === undefined || policy.algorithm === 'concurrency') continue;
+      if (state !== undefined && policy.algorithm !== 'concurrency') {
+        yield { counter, policy, state };
+      }
+    }
+  }
+
+  /** Yields the same counters as {@link states}, for a data file. */
+  *read(): Iterable<SavedCounter> {
+    for (const { counter, policy, state } of this.states()) {
       const algorithm = algorithmOf(policy);
       yield [counter, ...algorithm.luaArguments(policy), ...algorithm.luaState(state)];
     }
   }
 
   /**
-   * Adds the counters that {@link read} has returned in an earlier process.
+   * Adds saved counters. A counter that has at least as many units here stays as it is.
    *
    * @throws SluiceError SLUICE_DATA_INVALID if a counter is malformed
    */
   restore(counters: readonly SavedCounter[]): void {
-    const at = this.#clock.now();
-    for (const [counter, code, limit, periodMs, extra, ...numbers] of counters) {
-      const policy = policyOf([code, limit, periodMs, extra]);
-      if (
-        policy === undefined ||
-        policy.algorithm === 'concurrency' ||
-        !numbers.every(Number.isSafeInteger)
-      ) {
-        throw new SluiceError('SLUICE_DATA_INVALID', 'a counter is malformed');
-      }
-
-      const next = algorithmOf(policy).stateOf(numbers as number[]);
-      this.#charge({ counter, policy }, { at, next, permit: undefined });
+    for (const saved of counters) {
+      const parsed = parseCounter(saved);
+      if (parsed !== undefined) this.#raise(parsed);
     }
+  }
+
+  /** Returns the state of a window, if it has one. */
+  stateOf(counter: string): WindowedState | undefined {
+    return this.#counters.get(counter)?.state;
+  }
+
+  #raise({ counter, policy, state }: CounterWithState): void {
+    const at = this.#clock.now();
+    const { used } = algorithmOf(policy);
+    const own = this.stateOf(counter);
+    if (own !== undefined && used(policy, own, at) >= used(policy, state, at)) return;
+    this.#charge({ counter, policy }, { at, next: state, permit: undefined });
+  }
+
+  /** Removes a counter that another strategy has taken over. */
+  delete(counter: string): void {
+    this.#counters.delete(counter);
   }
 
   reserve(checks: readonly Check[]): Reservation {

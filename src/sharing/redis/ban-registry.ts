@@ -85,6 +85,12 @@ export class BanRegistry {
     return this.#durations.othersOf(check);
   }
 
+  /** Announces the duration of a ban that another strategy has started. Ignores other counters. */
+  announce({ counter, policy }: Pick<Check, 'counter' | 'policy'>): void {
+    const counterPrefix = banPrefixOf(counter);
+    if (counterPrefix !== undefined) this.#renew({ counterPrefix, policy });
+  }
+
   /** Returns what the next heartbeat asks. */
   question(): Question {
     if (this.#ends.size === 0) return NO_QUESTION;

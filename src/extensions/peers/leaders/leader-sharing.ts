@@ -6,6 +6,7 @@ import type { Random } from '../../../base/random.ts';
 import type { Telemetry } from '../../../base/vocabulary/telemetry.ts';
 import { silentTelemetry } from '../../../base/vocabulary/telemetry.ts';
 import type { CounterMemory } from '../../../sharing/counter-map.ts';
+import type { RemoteStrategyOptions } from '../../../sharing/remote/remote-strategy.ts';
 import { RemoteStrategy } from '../../../sharing/remote/remote-strategy.ts';
 import type { Channel, Membership } from '../peer.ts';
 import type { Candidates } from './candidates/candidates.ts';
@@ -16,7 +17,7 @@ import { ListReader } from './wire/list-reader.ts';
 import { PeerLink } from './wire/peer-link.ts';
 
 /** The settings and dependencies of {@link LeaderSharing}. */
-export interface LeaderSharingOptions {
+export interface LeaderSharingOptions extends Pick<RemoteStrategyOptions, 'movedStateOf'> {
   readonly sharing: 'leader' | 'random-leaders';
   readonly channel: Channel;
   readonly membership: Membership;

@@ -220,6 +220,15 @@ export class Leadership {
     yield* this.offers.waitingCounters();
   }
 
+  /** Yields the current counters of this instance, without its copies, which may be outdated. */
+  *ledCounters(): Iterable<SavedCounter> {
+    const { ledger, partitions } = this.#context;
+    for (const { number, state } of partitions.all) {
+      if (state.name === 'leading') yield* ledger.read(number);
+    }
+    yield* this.offers.waitingCounters();
+  }
+
   /** Yields the counters that no running peer is known to have. Call it after {@link leave}. */
   *lastCopies(): Iterable<SavedCounter> {
     const { ledger, partitions } = this.#context;

@@ -1,6 +1,6 @@
 /** The strategy `mesh`, in which every instance sends its counts directly to all peers. */
 import type { ReplicatedOptions } from './replicated-strategy.ts';
-import { ReplicatedStrategy } from './replicated-strategy.ts';
+import { ReplicatedStrategy, SYNC_ALL } from './replicated-strategy.ts';
 
 /** Each change is broadcast in this many consecutive intervals, in case a message is lost. */
 const BROADCASTS_PER_CHANGE = 2;
@@ -35,4 +35,11 @@ export class MeshStrategy extends ReplicatedStrategy {
   }
 
   protected peersChanged(): void {}
+
+  /** No peer relays counts, so each of them needs a sync. */
+  protected override spreadMovedCounts(): void {
+    for (const peer of this.options.membership.peers) {
+      this.inBackground(this.fullSync(peer, SYNC_ALL));
+    }
+  }
 }

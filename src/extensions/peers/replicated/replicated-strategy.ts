@@ -11,6 +11,7 @@ import type { CounterMemory } from '../../../sharing/counter-map.ts';
 import type {
   Check,
   CounterView,
+  CounterWithState,
   Decision,
   Reservation,
   Strategy,
@@ -21,6 +22,7 @@ import type { CounterMessage } from './counter-message.ts';
 import { Delta } from './delta.ts';
 import type { Rank } from './fair-share.ts';
 import { demandPeriod } from './fair-share.ts';
+import { movedCounts } from './moved-counts.ts';
 import { Replica } from './replica.ts';
 import type { Visibility } from './replica-counter.ts';
 import { ReplicaDecisions } from './replica-decisions.ts';
@@ -215,6 +217,18 @@ export abstract class ReplicatedStrategy implements Strategy {
 
   async reset(check: Check): Promise<boolean> {
     return this.decisions.reset(check);
+  }
+
+  async carryOver(counters: readonly CounterWithState[]): Promise<readonly CounterWithState[]> {
+    const { clock, intervalMs } = this.options;
+    this.merge(movedCounts(counters, intervalMs, clock.now()));
+    this.spreadMovedCounts();
+    return counters;
+  }
+
+  /** Sends counts that are not this instance's own to one peer, which relays them. */
+  protected spreadMovedCounts(): void {
+    this.syncWithOneOf(this.options.membership.peers, SYNC_ALL);
   }
 
   /**
