@@ -61,8 +61,8 @@ async function expectRemaining(app: Instance, units: number, limit = 'quota'): P
   await eventually(() => `${limit} has ${units} units left, and not ${last}`, isExpected);
 }
 
-async function reset({ adminUrl }: Instance): Promise<void> {
-  const response = await fetch(`${adminUrl}/v1/limits/quota/keys/a`, { method: 'DELETE' });
+async function reset({ adminUrl }: Instance, client = 'a'): Promise<void> {
+  const response = await fetch(`${adminUrl}/v1/limits/quota/keys/${client}`, { method: 'DELETE' });
   assert.equal(response.status, 200, await response.text());
 }
 
@@ -228,6 +228,28 @@ describe('saved counters', () => {
     await use(0, fleet[0], blockOf(redis));
     await using app = await start(fleet[1], blockOf(redis));
     assert.equal(await remaining(app), 6);
+  });
+
+  it('do not undo a reset with the old copy of a former leader', async () => {
+    const fleet = (await fleetOf(3)).map((peers) => ({ ...peers, data: temporaryFolder('data') }));
+    const clients = Array.from({ length: 30 }, (_, i) => `client-${i}`);
+    await using first = await start(fleet[0]);
+    for (const client of clients) await served(first, 1, 'quota', client);
+    await using second = await start(fleet[1]);
+    await using _third = await start(fleet[2]);
+    await eventually('the others lead partitions', async () => {
+      const metrics = await (await fetch(`${first.adminUrl}/metrics`)).text();
+      return Number(/^sluice_leader_partitions\S* (\d+)/m.exec(metrics)?.[1]) < 64;
+    });
+    for (const [i, client] of clients.entries()) {
+      const receiver = i < 15 ? second : first;
+      await eventually('the reset is done', () => reset(receiver, client).then(() => true));
+    }
+    await first.stop();
+
+    await using redis = await startRedis();
+    await using app = await start(fleet[0], blockOf(redis));
+    for (const client of clients) assert.equal(await remaining(app, 'quota', client), 10, client);
   });
 
   for (const sharing of ['mesh', 'gossip']) {

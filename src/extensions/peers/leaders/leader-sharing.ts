@@ -72,7 +72,9 @@ export class LeaderSharing {
 
     link.on('reset', (_, body) => {
       const fields = new ListReader(body);
-      this.strategy.forget({ counter: fields.text(), at: fields.count() });
+      const reset = { counter: fields.text(), at: fields.count() };
+      this.strategy.forget(reset);
+      this.ledger.forget(reset);
       return null;
     });
   }
