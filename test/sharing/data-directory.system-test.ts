@@ -150,7 +150,7 @@ describe('the data directory', () => {
     assert.equal(await statusOf(renamed, 'free'), 429);
   });
 
-  it('keeps records if peers or Redis are added', async () => {
+  it('keeps records and counters if peers or Redis are added', async () => {
     await using first = await start();
     await block(first);
     await statusOf(first, 'free');
@@ -158,10 +158,12 @@ describe('the data directory', () => {
 
     await using redis = await startRedis();
     const { peers } = await peersOfOne();
-    for (const settings of [{ peers }, { redis: { url: redis.url, timeout: PATIENCE } }]) {
+    const withRedis = { peers, redis: { url: redis.url, timeout: PATIENCE } };
+    for (const settings of [{ peers }, withRedis]) {
       await using app = await start(settings);
       assert.deepEqual(dataWarnings(app), []);
       assert.equal(await statusOf(app, 'stolen'), 403);
+      assert.equal(await statusOf(app, 'free'), 429);
     }
   });
 });
