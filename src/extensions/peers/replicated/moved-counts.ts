@@ -32,7 +32,7 @@ export function movedCounts(
       const charged = unitsBetween(moved, index * bucketMs, (index + 1) * bucketMs, now);
       if (charged <= 0) continue;
 
-      // The units are no current demand, which would lower the shares of the real instances.
+      // The units are not a current demand, which would lower the shares of the real instances.
       const counts = [{ origin: 0, charged, refunded: 0, requested: 0 }];
       records.push({ counter, bucketMs, bucketCount, epoch: 0, index, depth: 0, counts });
     }
