@@ -4,7 +4,9 @@ number is stored with the units. A batch therefore counts once, however often it
 
 KEYS[1]  sorted set of key IDs by units. The score of the member `process <name>` is the number of
          the last batch of that process.
-KEYS[2]  sorted set of the periods that have usage, by their expiry in Unix ms
+KEYS[2]  sorted set of the sets that have usage, by their expiry in Unix ms. Its members are
+         `<period>`, `estimates <period>` and `models <period>`. The sets have no TTL, see
+         usage-retention.ts.
 KEYS[3]  sorted set of losses, see usage_watch.lua
 KEYS[4]  sorted set of estimates, with the members `estimatedUnits <key>` and
          `estimatedRequests <key>`
@@ -26,6 +28,8 @@ then for each entry:
 
 Reply    the number of the last stored batch. Nothing is added unless that number was ARGV[5].
 ]]
+--- @include "remove_ttl"
+
 local FIRST_ENTRY_ARGUMENT = 7
 local ARGUMENTS_PER_ENTRY = 5
 -- Clients choose the names of models. Usage beyond these bounds only counts for the key.
@@ -49,15 +53,24 @@ if stored_batch ~= expected_batch or batch == stored_batch then
   return stored_batch
 end
 
--- Lists a new set among the periods. A set that is listed but empty was evicted or deleted.
-local function list_set(listed_as)
-  redis.call('ZREMRANGEBYSCORE', periods_key, '-inf', now)
+-- Call it before an empty set gets an entry. If the set is listed, it was evicted or deleted.
+local function mark_if_listed(listed_as)
   local loss = 'period ' .. period
   local was_listed = redis.call('ZSCORE', periods_key, listed_as)
   if was_listed and not redis.call('ZSCORE', losses_key, loss) then
     redis.call('ZADD', losses_key, now, loss)
   end
-  redis.call('ZADD', periods_key, now + lifetime_ms, listed_as)
+end
+
+-- Lists a set that has entries. An older version may have given it a TTL.
+local function keep_set(set, listed_as)
+  if redis.call('ZCARD', set) == 0 then
+    return
+  end
+  if not redis.call('ZSCORE', periods_key, listed_as) then
+    redis.call('ZADD', periods_key, now + lifetime_ms, listed_as)
+  end
+  remove_ttl(set)
 end
 
 local function add(set, member, amount)
@@ -83,14 +96,14 @@ local function admit_model(key_id, model)
   end
 
   if entries == 0 then
-    list_set('models ' .. period)
+    mark_if_listed('models ' .. period)
   end
   add(models_key, 'models ' .. key_id, 1)
   return true
 end
 
 if redis.call('ZCARD', usage_key) == 0 then
-  list_set(period)
+  mark_if_listed(period)
   -- Without the numbers of their batches, processes repeat what these sets already contain.
   redis.call('DEL', estimates_key)
   redis.call('DEL', models_key)
@@ -106,7 +119,7 @@ for at = FIRST_ENTRY_ARGUMENT, #ARGV, ARGUMENTS_PER_ENTRY do
   add(usage_key, key_id, units)
   if estimated_requests > 0 then
     if redis.call('ZCARD', estimates_key) == 0 then
-      list_set('estimates ' .. period)
+      mark_if_listed('estimates ' .. period)
     end
     add_estimates(estimates_key, key_id, estimated_units, estimated_requests)
   end
@@ -121,7 +134,7 @@ for at = FIRST_ENTRY_ARGUMENT, #ARGV, ARGUMENTS_PER_ENTRY do
 end
 
 redis.call('ZADD', usage_key, batch, process_member)
-redis.call('PEXPIRE', usage_key, lifetime_ms)
-redis.call('PEXPIRE', estimates_key, lifetime_ms)
-redis.call('PEXPIRE', models_key, lifetime_ms)
+keep_set(usage_key, period)
+keep_set(estimates_key, 'estimates ' .. period)
+keep_set(models_key, 'models ' .. period)
 return batch

@@ -1,43 +1,39 @@
 --[[
-Reads a page of the usage in one period.
+Reads a page of a sorted set, and looks its members up in other sorted sets.
 
-KEYS[1]  one of the sorted sets of a period that usage_add.lua writes
-KEYS[2]  sorted set of the periods that have usage, by their expiry in Unix ms
+KEYS[1]  the set to scan
+then any number of sets in which to look up each member of the page
 
-ARGV[1]  rank of the first entry of the page, where 0 has the most units; or the cursor of a scan
+ARGV[1]  the cursor of the scan, which begins with "0"
 ARGV[2]  number of entries of the page, which a scan meets only roughly
-ARGV[3]  the member of KEYS[2] that stands for KEYS[1]
-ARGV[4]  the order of the pages: "rank" or "scan"
+then for each set to look up:
+         what its members have in front of the members of KEYS[1]
 
-Reply    [1] the number of all entries
-         [2] a list with the member and the units of each entry of the page
-         [3] the time until which the period should have entries, or 0
-         [4] the cursor for the next page of a scan, or "0"
+Reply    [1] the cursor for the next page, or "0" after the last page
+         [2] the number of all entries of KEYS[1]
+         [3] ID of the run of the server, or '' if INFO is not available
+         [4] a list with the member and the score of each entry of the page
+         [5] a list with three items for each member that another set has: the position of the
+             entry in the page, the position of the set among the other sets, both from 0, and
+             the score
 ]]
-local usage_key = KEYS[1]
-local periods_key = KEYS[2]
-local position = ARGV[1]
-local page_size = tonumber(ARGV[2])
-local period = ARGV[3]
-local order = ARGV[4]
+--- @include "server_run"
 
-local cursor = '0'
-local page
-if order == 'scan' then
-  local reply = redis.call('ZSCAN', usage_key, position, 'COUNT', page_size)
-  cursor = reply[1]
-  page = reply[2]
-else
-  -- Negative positions count from the entry with the most units.
-  local first_rank = tonumber(position)
-  local from = -first_rank - page_size
-  local to = -first_rank - 1
-  page = redis.call('ZRANGE', usage_key, from, to, 'WITHSCORES')
+local scanned_key = KEYS[1]
+local reply = redis.call('ZSCAN', scanned_key, ARGV[1], 'COUNT', ARGV[2])
+local page = reply[2]
+
+local found = {}
+for set = 2, #KEYS do
+  local prefix = ARGV[set + 1]
+  for at = 1, #page, 2 do
+    local score = redis.call('ZSCORE', KEYS[set], prefix .. page[at])
+    if score then
+      found[#found + 1] = (at - 1) / 2
+      found[#found + 1] = set - 2
+      found[#found + 1] = score
+    end
+  end
 end
 
-return {
-  redis.call('ZCARD', usage_key),
-  page,
-  tonumber(redis.call('ZSCORE', periods_key, period) or 0),
-  cursor,
-}
+return { reply[1], redis.call('ZCARD', scanned_key), server_run().id, page, found }

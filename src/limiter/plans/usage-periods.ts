@@ -6,6 +6,15 @@ import { countsMoney } from '../../config/config.ts';
 import { hashLong } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
 
+/** The usage of a limit in one period, as its name describes it. */
+export interface Total extends Period {
+  /** The {@link storedLimitName} of the limit. */
+  readonly limit: string;
+  readonly isMoney: boolean;
+}
+
+const TOTAL_NAME = /^(.+?)(=usd)?:(\d+)-(\d+)$/;
+
 /** Returns the longest calendar unit of a limit and its plans, if any rate follows a calendar. */
 export function usageUnitOf({ rates, plans }: LimitConfig): CalendarUnit | undefined {
   const ratesOfPlans = [...plans.values()].flatMap((plan) => plan.rates ?? []);
@@ -18,6 +27,25 @@ export function usageUnitOf({ rates, plans }: LimitConfig): CalendarUnit | undef
  * own, so that tokens never turn into dollars when a limit changes its cost.
  */
 export function totalName(limit: LimitConfig, { start, end }: Period): string {
-  const unit = countsMoney(limit) ? '=usd' : '';
-  return `${hashLong(escapeValue(limit.name))}${unit}:${start / 1_000}-${end / 1_000}`;
+  const isMoney = countsMoney(limit);
+  return formatTotal({ limit: storedLimitName(limit.name), isMoney, start, end });
+}
+
+/** Returns how the name of a total spells the name of its limit. */
+export function storedLimitName(name: string): string {
+  return hashLong(escapeValue(name));
+}
+
+/** Returns the name of a total, such as `budget=usd:1794006000-1796598000`. */
+export function formatTotal({ limit, isMoney, start, end }: Total): string {
+  return `${limit}${isMoney ? '=usd' : ''}:${start / 1_000}-${end / 1_000}`;
+}
+
+/** Reads the name of a total. Returns undefined for a format that this version does not know. */
+export function parseTotal(name: string): Total | undefined {
+  const [, limit, money, start, end] = TOTAL_NAME.exec(name) ?? [];
+  if (limit === undefined) return undefined;
+
+  const isMoney = money !== undefined;
+  return { limit, isMoney, start: Number(start) * 1_000, end: Number(end) * 1_000 };
 }

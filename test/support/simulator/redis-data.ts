@@ -151,6 +151,9 @@ export class RedisData {
       case 'PEXPIRE':
         if (value !== undefined) this.#write(key, value, this.now() + integer(a));
         return value === undefined ? 0 : 1;
+      case 'PERSIST':
+        if (value !== undefined) this.#write(key, value, NEVER);
+        return expiresAt === NEVER ? 0 : 1;
       case 'PTTL':
         if (value === undefined) return -2;
         return expiresAt === NEVER ? -1 : expiresAt - this.now();

@@ -1,0 +1,165 @@
+/**
+ * Decides which stored periods belong to a usage list.
+ *
+ * Usage is stored under the period that the calendar had when it was used. After a new time zone,
+ * Redis therefore has two Januaries, an hour apart. Each stored period gets one billing period of
+ * today's calendar, and is listed with it. So successive lists of `last` have each period once.
+ */
+import type { Calendar, CalendarUnit, Period } from '../../base/calendar.ts';
+import { dayOfMonth, periodAt, startOfDate } from '../../base/calendar.ts';
+import { DAY_MS } from '../../base/units.ts';
+
+/** How a limit divides time today. */
+export interface Schedule extends Calendar {
+  readonly unit: CalendarUnit;
+  /** Whether customers may have months that begin on other days. */
+  readonly hasOtherFirstDays: boolean;
+}
+
+/** The query of a list. A date is the Unix time at which it begins in UTC. */
+export type WantedPeriod = 'current' | 'last' | number;
+
+const HOUR_MS = 3_600_000;
+const LONGEST_MONTH_DAYS = 31;
+/** Midnight in two time zones is at most this far apart. */
+const MAX_ZONE_DIFFERENCE_MS = 26 * HOUR_MS;
+/** Offsets of a whole day apart have the same midnight. Few people live beyond this offset. */
+const MAX_GUESSED_OFFSET_MS = 13 * HOUR_MS;
+
+/** Selects the stored periods of one limit for one query. */
+export class PeriodSelection {
+  /** The wanted period of the limit's own calendar. */
+  readonly own: Period;
+  readonly #schedule: Schedule;
+  readonly #wanted: WantedPeriod;
+  readonly #now: number;
+  /** The time that the wanted periods contain, or that follows them for `last`. */
+  readonly #at: number;
+  /** The wanted period for each first day of a month. */
+  readonly #byFirstDay: ReadonlyMap<number, Period>;
+
+  constructor(schedule: Schedule, wanted: WantedPeriod, now: number) {
+    const { unit, timeZone } = schedule;
+    const at = typeof wanted === 'number' ? startOfDate(wanted, timeZone) : now;
+    const periodFor = (firstDay: number): Period => {
+      const period = periodAt(at, unit, { timeZone, firstDay });
+      return wanted === 'last' ? periodAt(period.start - 1, unit, { timeZone, firstDay }) : period;
+    };
+
+    this.#schedule = schedule;
+    this.#wanted = wanted;
+    this.#now = now;
+    this.#at = at;
+    this.own = periodFor(schedule.firstDay);
+    const days = Array.from({ length: unit === 'mo' ? LONGEST_MONTH_DAYS : 0 }, (_, i) => i + 1);
+    this.#byFirstDay = new Map(days.map((day) => [day, periodFor(day)]));
+  }
+
+  /** The wanted periods of today's calendar, whether or not they are stored. */
+  get billingPeriods(): Period[] {
+    return [this.own, ...this.#byFirstDay.values()];
+  }
+
+  /** Returns the wanted period of a customer with its own first day. */
+  billingPeriodFor(firstDay: number): Period {
+    return this.#byFirstDay.get(firstDay) ?? this.own;
+  }
+
+  /** Returns the billing period with which a stored period is listed. */
+  billingPeriodOf(stored: Period): Period {
+    const schedule = this.#schedule;
+    const { unit, timeZone } = schedule;
+    // The calendar has changed before this period ended, so the list at its end is still to come.
+    if (unitOf(stored) !== unit) return periodAt(stored.end - 1, unit, schedule);
+
+    const middle = (stored.start + stored.end) / 2;
+    const own = periodAt(middle, unit, schedule);
+    if (unit !== 'mo' || isSamePeriod(own, stored)) return own;
+
+    // A short month can hide the first day at one end of a period, but not at both.
+    const days = [stored.start, stored.end].map((at) => dayOfMonth(at + DAY_MS / 2, timeZone));
+    const nearest = periodAt(middle, unit, { timeZone, firstDay: Math.max(...days) });
+    const isOwnInOtherZone = Math.abs(own.end - stored.end) <= MAX_ZONE_DIFFERENCE_MS;
+    return isOwnInOtherZone && !isSamePeriod(nearest, stored) ? own : nearest;
+  }
+
+  /**
+   * Returns the stored periods that the list has.
+   *
+   * @param stored all stored periods of the limit, each with its {@link billingPeriodOf}
+   */
+  select<Stored extends Period & { readonly billing: Period }>(
+    stored: readonly Stored[],
+  ): Stored[] {
+    const wanted = this.billingPeriods;
+    const due = stored.filter(({ billing }) => wanted.some((each) => isSamePeriod(each, billing)));
+    if (this.#wanted === 'last') {
+      const changedAfter = this.#startOfFinalFormerPeriod(stored);
+      return due.filter((period) => period.end > changedAfter || !this.#isFormer(period));
+    }
+
+    // A former month is due with its last day, but must not be hidden until then. Finished days
+    // of today's calendar leave it out, because they may be billed one by one.
+    const { own } = this;
+    const { unit } = this.#schedule;
+    const hadUnit = stored.some((period) => unitOf(period) === unit && period.start < own.end);
+    if (hadUnit && own.end <= this.#now) return due;
+
+    const isLonger = (period: Period): boolean =>
+      unitOf(period) !== unit && period.end - period.start > own.end - own.start;
+    const around = stored.filter((period) => isLonger(period) && contains(period, this.#at));
+    return [...new Set([...around, ...due])];
+  }
+
+  /**
+   * Returns when the final period of a former calendar began, if that was before the end of the
+   * wanted period. The former periods before it have been `last` under their own calendar.
+   */
+  #startOfFinalFormerPeriod(stored: readonly (Period & { readonly billing: Period })[]): number {
+    const starts = stored.filter((period) => this.#isFormer(period)).map(({ start }) => start);
+    const start = Math.max(0, ...starts);
+    return start < this.own.end ? start : 0;
+  }
+
+  /** Whether a period has a length or a first day that today's calendar cannot give to any key. */
+  #isFormer(period: Period & { readonly billing: Period }): boolean {
+    const schedule = this.#schedule;
+    if (unitOf(period) !== schedule.unit) return true;
+    if (schedule.hasOtherFirstDays) return false;
+
+    const { billing } = period;
+    return !isSamePeriod(billing, periodAt(billing.start, schedule.unit, schedule));
+  }
+}
+
+/**
+ * Returns a schedule for a limit that no longer has one, from its latest stored period.
+ *
+ * The offset of that period's end stands in for the time zone. If the clocks have been put forward
+ * since then, the next period ends an hour earlier than this offset says, and its list of `last`
+ * would repeat the latest period. So once that period is over, the offset is an hour larger.
+ */
+export function scheduleOfStored(latest: Period, now: number): Schedule {
+  const untilMidnightMs = (DAY_MS - (latest.end % DAY_MS)) % DAY_MS;
+  const offsetMs = untilMidnightMs - (untilMidnightMs > MAX_GUESSED_OFFSET_MS ? DAY_MS : 0);
+  const shiftedMs = now > latest.end ? offsetMs + HOUR_MS : offsetMs;
+  const hoursAndMinutes = new Date(Math.abs(shiftedMs)).toISOString().slice(11, 16);
+  const timeZone = (shiftedMs < 0 ? '-' : '+') + hoursAndMinutes;
+  return { unit: unitOf(latest), timeZone, firstDay: 1, hasOtherFirstDays: true };
+}
+
+/** Returns whether two periods have the same start and the same end. */
+export function isSamePeriod(a: Period, b: Period): boolean {
+  return a.start === b.start && a.end === b.end;
+}
+
+/** Returns the unit of a period by its length, which a clock change can alter by some hours. */
+export function unitOf({ start, end }: Period): CalendarUnit {
+  const days = (end - start) / DAY_MS;
+  if (days < 4) return 'd';
+  return days < 14 ? 'w' : 'mo';
+}
+
+function contains({ start, end }: Period, time: number): boolean {
+  return start <= time && time < end;
+}

@@ -1,0 +1,249 @@
+/** Turns stored usage into the rows of a usage list. */
+import assert from 'node:assert/strict';
+import type { AdminDeps } from '../../admin/admin-deps.ts';
+import type { Period } from '../../base/calendar.ts';
+import { decimalDollars } from '../../base/money.ts';
+import { yieldingPages } from '../../base/pages.ts';
+import type { KeyUsage } from '../../base/vocabulary/usage.ts';
+import { NO_MODEL } from '../../base/vocabulary/usage.ts';
+import { countsMoney, customersOf } from '../../config/config.ts';
+import type { ListContents, ListedPeriod } from './list-contents.ts';
+import { isSamePeriod, unitOf } from './period-selection.ts';
+import type { RedisUsage, UsageCompleteness } from './redis-usage.ts';
+import { interrupted } from './set-scan.ts';
+import { NO_USAGE } from './usage-counts.ts';
+import { labelLookup } from './usage-labels.ts';
+import type { Gap } from './usage-losses.ts';
+import type { GapFields, UsageRow } from './usage-schema.ts';
+import type { KeyTotal, UsageGrouping } from './usage-tables.ts';
+
+/** Where a list gets its data. */
+export type UsageSource = Pick<RedisUsage, 'tables' | 'labels' | 'completeness'>;
+
+interface LabeledTotal extends KeyTotal {
+  readonly label: string;
+}
+
+/** What all rows with the same periods share. */
+interface SharedFields {
+  readonly fields: Pick<UsageRow, 'from' | 'to' | keyof GapFields>;
+  /** The period whose quota the units can be compared with, if there is one. */
+  readonly quotaPeriod: Period | undefined;
+}
+
+/** Rows that are written in one iteration of the event loop, which takes a few milliseconds. */
+const ROWS_PER_ITERATION = 250;
+/** A list of up to this many keys is read before its response begins, so it cannot break off. */
+const KEYS_READ_AHEAD = 20_000;
+
+/** One export of usage. Call {@link open}, and then take its {@link pages} once. */
+export class UsageList {
+  readonly grouping: UsageGrouping;
+  readonly #contents: ListContents;
+  readonly #source: UsageSource;
+  readonly #deps: AdminDeps;
+  readonly #unread: AsyncGenerator<LabeledTotal[]>;
+  readonly #readAhead: LabeledTotal[][] = [];
+  #isReadCompletely = false;
+  /** The gap of each period by its name, as it was when the list was opened. */
+  readonly #gaps = new Map<string, Gap>();
+  readonly #sharedFields = new Map<string, SharedFields>();
+  #countedSince: number | undefined;
+
+  constructor(
+    contents: ListContents,
+    grouping: UsageGrouping,
+    source: UsageSource,
+    deps: AdminDeps,
+  ) {
+    this.grouping = grouping;
+    this.#contents = contents;
+    this.#source = source;
+    this.#deps = deps;
+    this.#unread = this.#read();
+  }
+
+  get isMoney(): boolean {
+    return this.#contents.isMoney;
+  }
+
+  get formerLimits(): readonly string[] {
+    return this.#contents.formerLimits;
+  }
+
+  /** The time since which Redis holds usage, in Unix milliseconds. */
+  get countedSince(): number | undefined {
+    return this.#countedSince;
+  }
+
+  /** When usage may be missing from any row, or from a row that is not there. */
+  get gap(): GapFields {
+    return this.#gapOf(this.#contents.periods.filter(({ isInUse }) => isInUse));
+  }
+
+  /**
+   * Reads the first keys, and then finds out which periods are incomplete.
+   *
+   * @throws StoreError if Redis is unavailable
+   */
+  async open(): Promise<void> {
+    let keys = 0;
+    while (keys < KEYS_READ_AHEAD && !this.#isReadCompletely) {
+      const page = await this.#unread.next();
+      if (page.done) {
+        this.#isReadCompletely = true;
+      } else {
+        this.#readAhead.push(page.value);
+        keys += page.value.length;
+      }
+    }
+
+    const completeness = await this.#source.completeness();
+    this.#countedSince = completeness.countedSince;
+    for (const [name, gap] of this.#gapsIn(completeness)) this.#gaps.set(name, gap);
+  }
+
+  /**
+   * Yields the rows, and no empty page. The event loop serves other requests between the pages.
+   *
+   * @throws StoreError if Redis becomes unavailable, or loses usage that earlier rows do not show
+   */
+  async *pages(): AsyncGenerator<readonly UsageRow[]> {
+    const { clock } = this.#deps;
+    yield* yieldingPages(clock, this.#rowsOf(this.#readAhead.splice(0).flat()), ROWS_PER_ITERATION);
+    if (this.#isReadCompletely) return;
+
+    for await (const totals of this.#unread) {
+      yield* yieldingPages(clock, this.#rowsOf(totals), ROWS_PER_ITERATION);
+    }
+    const gaps = this.#gapsIn(await this.#source.completeness());
+    if (gaps.some(([name]) => !this.#gaps.has(name))) throw interrupted();
+  }
+
+  /** Returns a row that shows the {@link gap}, for a CSV whose other rows do not. */
+  rowWithoutKey(): UsageRow {
+    const { periods, own } = this.#contents;
+    const period = periods.find(({ name, isInUse }) => isInUse && this.#gaps.has(name)) ?? own;
+    const nothing = this.#usageFields({ model: NO_MODEL, ...NO_USAGE });
+    return { key: '', label: '', ...nothing, ...this.#timesOf([period]), ...this.gap };
+  }
+
+  async *#read(): AsyncGenerator<LabeledTotal[]> {
+    const { limit, periods } = this.#contents;
+    const { tables, labels } = this.#source;
+    const labelsOf = labelLookup(limit, labels, this.#deps);
+    const names = periods.map(({ name }) => name);
+    for await (const totals of tables.read(names, this.grouping)) {
+      const found = await labelsOf(totals.map(({ key }) => key));
+      yield totals.map((total) => ({ ...total, label: found.get(total.key) ?? '' }));
+    }
+  }
+
+  *#rowsOf(totals: readonly LabeledTotal[]): Generator<UsageRow> {
+    const { limit } = this.#contents;
+    const customers = customersOf(this.#deps.config()) ?? [];
+    for (const { key, label, periods, usage: usages } of totals) {
+      const { fields, quotaPeriod } = this.#sharedFieldsOf(periods);
+      const quota =
+        limit &&
+        quotaPeriod &&
+        this.#deps.keys().quotaOf(limit.name, key, quotaPeriod, customers);
+      for (const usage of usages) {
+        yield { key, label, ...this.#usageFields(usage), ...quotaFields(usage, quota), ...fields };
+      }
+    }
+  }
+
+  #sharedFieldsOf(names: readonly string[]): SharedFields {
+    const id = names.join(' ');
+    const known = this.#sharedFields.get(id);
+    if (known !== undefined) return known;
+
+    const all = this.#contents.periods;
+    const periods = all.filter(({ name }) => names.includes(name));
+    // The key may have lost all its units in another period that is listed with the same period.
+    const related = all.filter((other) =>
+      periods.some(({ billing }) => isSamePeriod(billing, other.billing)),
+    );
+    const fields = { ...this.#timesOf(periods), ...this.#gapOf(related) };
+    const shared = { fields, quotaPeriod: this.#quotaPeriodOf(periods) };
+    this.#sharedFields.set(id, shared);
+    return shared;
+  }
+
+  /** A quota says nothing about units of another kind, or of a longer time. */
+  #quotaPeriodOf(periods: readonly ListedPeriod[]): Period | undefined {
+    const { limit, isMoney } = this.#contents;
+    if (this.grouping === 'model' || limit === undefined) return undefined;
+    if (countsMoney(limit) !== isMoney) return undefined;
+
+    const billing = periods[0]?.billing;
+    assert(billing !== undefined, 'a key has usage in at least one period');
+    const fits = (period: ListedPeriod): boolean =>
+      isSamePeriod(period.billing, billing) && unitOf(period) === unitOf(billing);
+    return periods.every(fits) ? billing : undefined;
+  }
+
+  /** An emptied Redis can look like a new one, so no row claims the time before counting began. */
+  #timesOf(periods: readonly Period[]): Pick<UsageRow, 'from' | 'to'> {
+    const start = Math.min(...periods.map((period) => period.start));
+    const end = Math.max(...periods.map((period) => period.end));
+    const since = this.#countedSince ?? start;
+    return { from: inUtc(since < end ? Math.max(start, since) : start), to: inUtc(end) };
+  }
+
+  #gapsIn(completeness: UsageCompleteness): [name: string, gap: Gap][] {
+    return this.#contents.periods.flatMap((period) => {
+      const gap = completeness.gapIn(period.name, period);
+      return gap === undefined ? [] : [[period.name, gap]];
+    });
+  }
+
+  #gapOf(periods: readonly ListedPeriod[]): GapFields {
+    const gaps = periods.flatMap(({ name }) => this.#gaps.get(name) ?? []);
+    if (gaps.length === 0) return {};
+    return {
+      incompleteSince: inUtc(Math.min(...gaps.map(({ from }) => from))),
+      incompleteUntil: inUtc(Math.max(...gaps.map(({ to }) => to))),
+    };
+  }
+
+  /** Returns the fields that say what was used. */
+  #usageFields({
+    model,
+    units,
+    estimatedUnits,
+    estimatedRequests,
+  }: Omit<KeyUsage, 'key'>): Omit<UsageRow, 'key' | 'label' | 'from' | 'to'> {
+    const money = this.isMoney ? moneyFields(units, estimatedUnits) : undefined;
+    const counts = { units, estimatedUnits, estimatedRequests, ...money };
+    return this.grouping === 'model' ? { model, ...counts } : counts;
+  }
+}
+
+/** The percentage is rounded down to two decimals, so that 100 means that nothing is left. */
+function quotaFields(
+  { units, estimatedUnits }: KeyUsage,
+  quota: number | undefined,
+): Pick<UsageRow, 'quota' | 'percentUsed'> {
+  if (quota === undefined) return {};
+  if (quota === 0) return { quota, percentUsed: 100 };
+  return { quota, percentUsed: Math.floor(((units + estimatedUnits) * 10_000) / quota) / 100 };
+}
+
+/** Amounts are decimal text, because programs read the numbers of JSON as binary fractions. */
+function moneyFields(
+  units: number,
+  estimatedUnits: number,
+): Pick<UsageRow, 'amount' | 'estimatedAmount' | 'currency'> {
+  return {
+    amount: decimalDollars(units),
+    estimatedAmount: decimalDollars(estimatedUnits),
+    currency: 'USD',
+  };
+}
+
+/** Returns a Unix time in the format of the list. */
+export function inUtc(time: number): string {
+  return new Date(time).toISOString();
+}

@@ -1,0 +1,84 @@
+/** The fields of the usage list. */
+import type { Static } from 'typebox';
+import { Type } from 'typebox';
+
+const GapFields = Type.Object({
+  incompleteSince: Type.Optional(
+    Type.String({
+      description: 'Present only if units may be missing. Shows from when, in UTC.',
+    }),
+  ),
+  incompleteUntil: Type.Optional(
+    Type.String({ description: 'Until when units may be missing, in UTC.' }),
+  ),
+});
+
+const Row = Type.Object({
+  key: Type.String({ description: 'Credentials are hashed.' }),
+  label: Type.String({
+    description: 'The label of the customer, or else the name of the team in the key.',
+  }),
+  model: Type.Optional(
+    Type.String({
+      description:
+        'The model. Present only with `by=model`. A row with an empty model holds the usage ' +
+        'that is not listed under any model.',
+    }),
+  ),
+  units: Type.Integer({
+    description:
+      'The units that are known exactly, for example because the upstream reported them.',
+  }),
+  estimatedUnits: Type.Integer({
+    description:
+      'The units that Sluice charged based on an estimate. They are not included in `units`.',
+  }),
+  estimatedRequests: Type.Integer({
+    description: 'How many requests had usage that was estimated or had no price.',
+  }),
+  amount: Type.Optional(
+    Type.String({
+      description:
+        'The value of `units` in dollars, such as `1.250000`. Present only for budgets in money.',
+    }),
+  ),
+  estimatedAmount: Type.Optional(Type.String({ description: '`estimatedUnits` in dollars.' })),
+  currency: Type.Optional(Type.Literal('USD')),
+  quota: Type.Optional(
+    Type.Integer({
+      description:
+        'The units that the key may use. Present only for the current period. Omitted with ' +
+        '`by=model`, for an unlimited key, or if the key’s plan is uncertain.',
+    }),
+  ),
+  percentUsed: Type.Optional(
+    Type.Number({
+      description:
+        'The sum of `units` and `estimatedUnits` as a percentage of `quota`. It can exceed 100.',
+    }),
+  ),
+  from: Type.String({ description: 'When the period began, in UTC, or when counting began if that was later.' }),
+  to: Type.String({ description: 'When the period ends.' }),
+  ...GapFields.properties,
+});
+
+/** The usage list in JSON. */
+export const UsageListSchema = Type.Object(
+  {
+    usage: Type.Array(Row),
+    ...GapFields.properties,
+    formerLimits: Type.Optional(
+      Type.Array(Type.String(), {
+        description:
+          'Present only if limits that were renamed or removed have usage in the same period. ' +
+          'Their usage is not in this list, so export it under these names.',
+      }),
+    ),
+  },
+  { description: 'The units of each key in its period.' },
+);
+
+/** One row of the usage list. */
+export type UsageRow = Static<typeof Row>;
+/** The fields that say when usage may be missing. */
+export type GapFields = Static<typeof GapFields>;
