@@ -99,7 +99,9 @@ export async function contentsOf(
   const firstDays = schedule.hasOtherFirstDays ? deps.records.firstDays() : [];
   const inUse = [selection.own, ...firstDays.map((day) => selection.billingPeriodFor(day))];
   for (const period of selection.billingPeriods) {
-    const isKnown = stored.some((total) => isSamePeriod(total, period));
+    const isKnown = stored.some(
+      (total) => total.isMoney === isMoney && isSamePeriod(total, period),
+    );
     const isKept = period.end + USAGE_LIFETIME_MS > now;
     if (isKept && !isKnown) add(period, period, inUse.includes(period));
   }

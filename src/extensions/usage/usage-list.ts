@@ -145,9 +145,7 @@ export class UsageList {
     for (const { key, label, periods, usage: usages } of totals) {
       const { fields, quotaPeriod } = this.#sharedFieldsOf(periods);
       const quota =
-        limit &&
-        quotaPeriod &&
-        this.#deps.keys().quotaOf(limit.name, key, quotaPeriod, customers);
+        limit && quotaPeriod && this.#deps.keys().quotaOf(limit.name, key, quotaPeriod, customers);
       for (const usage of usages) {
         yield { key, label, ...this.#usageFields(usage), ...quotaFields(usage, quota), ...fields };
       }

@@ -57,7 +57,9 @@ const Row = Type.Object({
         'The sum of `units` and `estimatedUnits` as a percentage of `quota`. It can exceed 100.',
     }),
   ),
-  from: Type.String({ description: 'When the period began, in UTC, or when counting began if that was later.' }),
+  from: Type.String({
+    description: 'When the period began, in UTC, or when counting began if that was later.',
+  }),
   to: Type.String({ description: 'When the period ends.' }),
   ...GapFields.properties,
 });

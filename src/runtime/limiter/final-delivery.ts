@@ -14,11 +14,12 @@ const RETRY_MS = 250;
  * process that counts usage also waits to sign off, because its end would look like a crash.
  */
 export async function deliverBeforeEnd(
-  { sharing, usage }: Pick<InstanceLimiter, 'sharing' | 'usage'>,
+  { sharing, usage, addressUsage }: Pick<InstanceLimiter, 'sharing' | 'usage' | 'addressUsage'>,
   deadline: number,
   { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
 ): Promise<boolean> {
   const isDelivered = async (): Promise<boolean> => {
+    addressUsage?.flush();
     const hasSignedOff = (await usage?.signOff()) ?? true;
     return hasSignedOff && sharing.redis?.strategy.hasUnsentCounts !== true;
   };

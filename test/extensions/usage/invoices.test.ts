@@ -16,7 +16,7 @@ interface Row {
   readonly key: string;
   readonly label: string;
   readonly units: number;
-  readonly from: string;
+  readonly to: string;
   readonly quota?: number;
   readonly percentUsed?: number;
 }
@@ -29,6 +29,7 @@ const KEYS = {
   combined: ['header:authorization', 'method'],
   tagged: ['cookie:session|header:authorization', 'header:host'],
 };
+const ALL_KEYS = { ...KEYS, long: ['header:authorization', 'header:x-project'] };
 /** The first day of a customer's months, which differs from that of the limits. */
 const OWN_FIRST_DAY = MID_MONTH.firstDay + 1;
 const OVERRIDES = [
@@ -41,14 +42,14 @@ describe('a key in Authorization, without plans or customers', () => {
   let app: RunningApp;
 
   before(async () => {
-    const limits = Object.entries(KEYS).map(([name, key]) => {
+    const limits = Object.entries(ALL_KEYS).map(([name, key]) => {
       const overrides = name === 'alone' || name === 'first' ? OVERRIDES : [];
       return [name, { key, rate: '1000/1mo', overrides, calendar: MID_MONTH }];
     });
     redis = await startRedis();
     app = await startInProcess({
       redis: { url: redis.url, timeout: PATIENCE },
-      routes: Object.keys(KEYS).map((name) => ({
+      routes: Object.keys(ALL_KEYS).map((name) => ({
         match: { path: `/${name}` },
         respond: { status: 204 },
         limits: [name],
@@ -92,11 +93,25 @@ describe('a key in Authorization, without plans or customers', () => {
     }
 
     for (const limit of Object.keys(KEYS)) {
-      const { key, from } = await rowOf(limit, 'ACME', 4);
+      const { key, to } = await rowOf(limit, 'ACME', 4);
       const tag = limit === 'tagged' ? 'header:authorization=' : '';
       assert.equal(key.split(',')[0], tag + hashText('k1'), limit);
-      assert.match(from, new RegExp(`-0?${OWN_FIRST_DAY}T00:00`), limit);
+      assert.match(to, new RegExp(`-0?${OWN_FIRST_DAY}T00:00`), limit);
     }
+  });
+
+  it('has a key that resets the quota, even if the key hides its customer', async () => {
+    await put('/v1/customers/header:authorization=k4', { firstDay: OWN_FIRST_DAY });
+    const headers = { authorization: 'k4', 'x-project': 'p'.repeat(60) };
+    const remaining = async () => {
+      const reply = await request({ port: app.port, path: '/long', headers });
+      return /r=(\d+)/.exec(String(reply.header('ratelimit')))?.[1];
+    };
+    assert.equal(await remaining(), '999');
+
+    const { key } = await rowOf('long', '', 1);
+    await request({ port: app.adminPort, method: 'DELETE', path: `/v1/limits/long/keys/${key}` });
+    assert.equal(await remaining(), '999');
   });
 
   it('has the same hash in its counter, its record and its row', async () => {
@@ -181,8 +196,11 @@ describe('a budget in money', () => {
 
     const headers = { accept: 'text/csv' };
     const csv = await request({ port: app.adminPort, path: `${path}?by=model`, headers });
-    assert.match(csv.text(), /,estimatedRequests,amount,estimatedAmount,currency,model\r\n/);
-    assert.match(csv.text(), /,"0\.003000","0\.000000","USD","'=own b"\r\n/);
+    assert.match(
+      csv.text(),
+      /,estimatedRequests,amount,estimatedAmount,currency,model,incompleteUntil\r\n/,
+    );
+    assert.match(csv.text(), /,"0\.003000","0\.000000","USD","'=own b",""\r\n/);
   });
 });
 

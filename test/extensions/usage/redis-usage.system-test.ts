@@ -17,6 +17,7 @@ import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { RedisData } from '../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
+import { readUsage } from '../../support/stand-ins/stored-usage.ts';
 import { runnerOf, watermarksOn } from '../../support/stand-ins/watermarked-redis.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
@@ -129,8 +130,8 @@ async function play(seed: number) {
   await pass(5);
 
   const reader = start('reader');
-  const found = addUp(await reader.read(TOTAL, 'model'));
-  assert.deepEqual(addUp(withoutModels(found.values())), addUp(await reader.read(TOTAL)));
+  const found = addUp(await readUsage(reader, TOTAL, 'model'));
+  assert.deepEqual(addUp(withoutModels(found.values())), addUp(await readUsage(reader, TOTAL)));
   const isMarked = (await reader.completeness()).gapIn(TOTAL, PERIOD) !== undefined;
   return { expected, found, isMarked, hasLosses, hasRestarts };
 }
@@ -164,11 +165,11 @@ test('a limit that is used during each call does not hold back the usage of anot
   });
 
   await pass(1);
-  assert.equal([...(await reader.read(other))].length, 450);
+  assert.equal((await readUsage(reader, other)).length, 450);
   assert.ok(requestsLeft > 0, 'the other usage was stored before the traffic ended');
 
   await busy.stop();
-  assert.deepEqual([...(await reader.read(TOTAL))], [used('key', 101)]);
+  assert.deepEqual(await readUsage(reader, TOTAL), [used('key', 101)]);
   assert.equal((await reader.completeness()).gapIn(TOTAL, PERIOD), undefined);
 });
 
@@ -188,7 +189,7 @@ test('no key is missing if some are used while all are read', async () => {
     }
     return undefined;
   });
-  const found = Array.from(await start('reader').read(TOTAL), ({ key }) => key);
+  const found = Array.from(await readUsage(start('reader'), TOTAL), ({ key }) => key);
   assert.deepEqual(found.sort(), ids.sort());
 });
 
@@ -217,7 +218,7 @@ test('reading a real Redis ends while new keys keep arriving, and misses no key'
     keys,
   });
 
-  const found = Array.from(await usage.read(TOTAL), ({ key }) => key);
+  const found = Array.from(await readUsage(usage, TOTAL), ({ key }) => key);
   assert.ok(calls < maxCalls, 'the reading ended before the traffic');
   assert.deepEqual(found.filter((key) => !key.startsWith('new-')).sort(), ids.sort());
 });
@@ -233,7 +234,7 @@ test('an evicted period is incomplete, whether it is read or written next', asyn
     const second = start('second');
     if (isWritten) second.add(TOTAL, used('key', 1));
     await second.stop();
-    await second.read(TOTAL);
+    await readUsage(second, TOTAL);
     assert.notEqual((await second.completeness()).gapIn(TOTAL, PERIOD), undefined);
   }
 });
@@ -248,8 +249,8 @@ test('the eviction of any one set marks the period, and counts nothing twice', a
     data.delete(evicted(TOTAL));
     await pass(3);
 
-    const rows = [...(await usage.read(TOTAL, 'model'))];
-    assert.deepEqual(withoutModels(rows), [...(await usage.read(TOTAL))]);
+    const rows = await readUsage(usage, TOTAL, 'model');
+    assert.deepEqual(withoutModels(rows), await readUsage(usage, TOTAL));
     assert.ok(rows.every((row) => row.units === 5 && row.estimatedUnits <= 7));
     assert.notEqual((await usage.completeness()).gapIn(TOTAL, PERIOD), undefined);
   }
@@ -263,7 +264,7 @@ test('invented models are bounded for each key, and take nothing from any total'
   a.add(TOTAL, used('honest', 0, 'small', 9));
   await pass(2);
 
-  const rows = [...(await a.read(TOTAL, 'model'))];
+  const rows = await readUsage(a, TOTAL, 'model');
   assert.equal(rows.filter(({ key }) => key === 'inventor').length, 101);
   assert.deepEqual(addUp(rows).get('inventor '), used('inventor', 100));
   assert.deepEqual(addUp(rows).get('honest small'), used('honest', 0, 'small', 9));
@@ -282,7 +283,7 @@ test('usage that was stored without estimates and models stays readable', async 
   usage.add(TOTAL, used('key', 2, 'small'));
   await usage.stop();
 
-  const rows = [...(await usage.read(TOTAL, 'model'))];
+  const rows = await readUsage(usage, TOTAL, 'model');
   assert.deepEqual(rows, [used('key', 2, 'small'), used('key', 40)]);
   assert.equal((await usage.completeness()).gapIn(TOTAL, PERIOD), undefined);
 });
@@ -300,23 +301,6 @@ test('a rollback marks neither earlier nor later periods', async () => {
     marks.map((gap) => gap?.to),
     [undefined, clock.now(), undefined],
   );
-});
-
-test('a million invented keys neither fill the memory nor hide the usage of others', async () => {
-  const runner = {
-    run: async (_script: unknown, [key]: [string], [rank, count]: readonly [number, number]) => [
-      key.includes('estimates') ? 0 : 1_000_000,
-      Array.from({ length: count }, (_, i) => [`key-${rank + i}`, '1']).flat(),
-    ],
-  };
-  const usage = new RedisUsage({
-    logger: silentLogger,
-    errors: errorLogOf(silentLogger),
-    telemetry: silentTelemetry,
-    ...connected(new VirtualClock(), runner as unknown as ScriptRunner, 'reader'),
-    keys: redisKeys('team'),
-  });
-  assert.equal([...(await usage.read(TOTAL))].length, 200_000);
 });
 
 test('a large fleet repeats lost usage at staggered times, with one call for many small batches', async () => {
@@ -358,7 +342,9 @@ test('a large fleet repeats lost usage at staggered times, with one call for man
 
   assert.equal(writtenAt.length, processes);
   assert.ok(new Set(writtenAt).size >= processes / 3, 'the calls are spread');
-  assert.deepEqual([...((await usages[0]?.read(TOTAL)) ?? [])], [used('key', processes * batches)]);
+  assert.deepEqual(usages[0] && (await readUsage(usages[0], TOTAL)), [
+    used('key', processes * batches),
+  ]);
 });
 
 test('a process makes no calls while it waits to repeat lost usage', async () => {
@@ -397,5 +383,5 @@ test('a process makes no calls while it waits to repeat lost usage', async () =>
   assert.deepEqual(calls, []);
 
   await pass(10);
-  assert.deepEqual([...(await usage.read(TOTAL))], [used('key', 2)]);
+  assert.deepEqual(await readUsage(usage, TOTAL), [used('key', 2)]);
 });

@@ -1,4 +1,5 @@
 /** Usage travels one page at a time if Redis is slow, in virtual time, with the shipped scripts. */
+
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
@@ -10,10 +11,13 @@ import { RedisUsage } from '../../../src/extensions/usage/redis-usage.ts';
 import { NO_USAGE } from '../../../src/extensions/usage/usage-counts.ts';
 import { RedisData } from '../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
+import { readUsage } from '../../support/stand-ins/stored-usage.ts';
 import { KEYS, runnerOf, watermarksOn } from '../../support/stand-ins/watermarked-redis.ts';
 
 const NAME = 'monthly:1699000000-1701600000';
 const CUSTOMERS = 1_200;
+/** A page that is read has 1,000 keys. */
+const READ_PAGES = 2;
 /** A page takes longer than the second after which the next transfer is due. */
 const PAGE_SECONDS = 3;
 
@@ -63,17 +67,16 @@ it('a slow Redis gets each page of usage once, and one at a time', async () => {
   await pass(pagesOf200 * PAGE_SECONDS);
 
   assert.deepEqual(pages, { sent: pagesOf200, mostUnanswered: 1 });
-  const units = Array.from(await usage.read(NAME), (row) => row.units);
+  const units = Array.from(await readUsage(usage, NAME), (row) => row.units);
   assert.deepEqual(units, new Array(CUSTOMERS).fill(1));
 });
 
 it('a slow Redis is asked for each page of usage once, and for one at a time', async () => {
   const { usage, pages, pass } = startWithSlow('usage_read');
   await pass(1);
-  const rows = usage.read(NAME);
+  const rows = readUsage(usage, NAME);
   await pass(10 * PAGE_SECONDS);
 
   assert.equal([...(await rows)].length, CUSTOMERS);
-  // The units fill two pages of 1,000 keys, and the empty table of estimates takes one call.
-  assert.deepEqual(pages, { sent: 3, mostUnanswered: 1 });
+  assert.deepEqual(pages, { sent: READ_PAGES, mostUnanswered: 1 });
 });

@@ -33,6 +33,7 @@ export function plans(extra: Partial<LimitConfig> = {}) {
   const used: string[] = [];
   const usage = {
     add: (total: string, { key, units }: KeyUsage) => void used.push(`${total} ${key} ${units}`),
+    addIfCustomer: () => assert.fail('the records are loaded'),
   };
   const config = limit({
     key: [[API_KEY]],

@@ -1,4 +1,5 @@
 /** Plays a history in virtual time, and records what happened to each request. */
+
 import assert from 'node:assert/strict';
 import { periodAt } from '../../../src/base/calendar.ts';
 import { systemClock } from '../../../src/base/clock.ts';
@@ -17,6 +18,7 @@ import { loadScript } from '../../../src/redis/lua-script.ts';
 import { MAX_RECONNECT_MS } from '../../../src/redis/recovery-timing.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { loadSharing } from '../../../src/runtime/limiter/instance-limiter.ts';
+import { readUsage } from '../stand-ins/stored-usage.ts';
 import { Disks } from './disks.ts';
 import type { Disturbance, History, Limits, RequestEvent } from './history.ts';
 import { configOfHistory, retrySecondsOf } from './history.ts';
@@ -604,7 +606,7 @@ class Player {
     const now = this.#world.clock.now();
     const periods = [now - this.#now, now].map((at) => periodAt(at, unit, calendar));
     const byName = new Map(periods.map((period) => [totalName(limit, period), period]));
-    const totals = await Promise.all(byName.keys().map((total) => usage.read(total)));
+    const totals = await Promise.all(byName.keys().map((total) => readUsage(usage, total)));
     const losses = await usage.completeness();
 
     this.#usage = {

@@ -24,6 +24,7 @@ const WRONG_TYPE: LuaValue = {
 /** Writes can be undone for this long. */
 const UNDO_MS = 10_000;
 const WRITES_PER_CLEANUP = 20_000;
+const DEFAULT_SCAN_COUNT = 10;
 const RUN_ID_LENGTH = 40;
 /** Redis accepts more arguments for these commands, which the simulator must not ignore. */
 const MAX_ARGUMENTS: Readonly<Record<string, number>> = {
@@ -146,17 +147,10 @@ export class RedisData {
       case 'SET':
         return this.#set(key, expiresAt, [a, b, c]);
       case 'DEL':
-        this.#write(key, '', 0);
-        return value === undefined ? 0 : 1;
       case 'PEXPIRE':
-        if (value !== undefined) this.#write(key, value, this.now() + integer(a));
-        return value === undefined ? 0 : 1;
       case 'PERSIST':
-        if (value !== undefined) this.#write(key, value, NEVER);
-        return expiresAt === NEVER ? 0 : 1;
       case 'PTTL':
-        if (value === undefined) return -2;
-        return expiresAt === NEVER ? -1 : expiresAt - this.now();
+        return this.#lifetime(name, key, a);
     }
     if (name.startsWith('Z')) {
       return typeof value === 'string'
@@ -166,6 +160,25 @@ export class RedisData {
     if (typeof value === 'object') return WRONG_TYPE;
     return this.#string(name, key, value, expiresAt, [a, b]);
   };
+
+  /** Runs a command that reads or changes how long a key of any type exists. */
+  #lifetime(name: 'DEL' | 'PEXPIRE' | 'PERSIST' | 'PTTL', key: string, ms: string): LuaValue {
+    const { value, expiresAt = NEVER } = this.#read(key) ?? {};
+    switch (name) {
+      case 'DEL':
+        this.#write(key, '', 0);
+        return value === undefined ? 0 : 1;
+      case 'PEXPIRE':
+        if (value !== undefined) this.#write(key, value, this.now() + integer(ms));
+        return value === undefined ? 0 : 1;
+      case 'PERSIST':
+        if (value !== undefined) this.#write(key, value, NEVER);
+        return expiresAt === NEVER ? 0 : 1;
+      case 'PTTL':
+        if (value === undefined) return -2;
+        return expiresAt === NEVER ? -1 : expiresAt - this.now();
+    }
+  }
 
   /** Runs `SET key value [PX milliseconds | KEEPTTL]` on a key that expires at `expiresAt`. */
   #set(
@@ -242,9 +255,13 @@ export class RedisData {
         return set.ranked.length;
       case 'ZSCORE':
         return set.scoreOf(a)?.toString() ?? false;
-      case 'ZSCAN':
-        // Redis, too, ignores COUNT for a small set, and returns all of it.
-        return [undefined, '0', [undefined, ...set.ranked.flatMap(withScore)]];
+      case 'ZSCAN': {
+        const { next, page } = set.scan(
+          integer(a),
+          b === 'COUNT' ? integer(c) : DEFAULT_SCAN_COUNT,
+        );
+        return [undefined, String(next), [undefined, ...page.flatMap(withScore)]];
+      }
       case 'ZREM':
         return change(a, undefined) ? 1 : 0;
       case 'ZREMRANGEBYSCORE': {

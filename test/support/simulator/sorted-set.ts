@@ -3,6 +3,8 @@
 /** A member and its score. */
 export type Scored = readonly [member: string, score: number];
 
+const MAX_SMALL_SET = 128;
+
 /** Keeps members ordered by their scores, and members with equal scores by their names. */
 export class SortedSet {
   readonly #scores = new Map<string, number>();
@@ -15,6 +17,17 @@ export class SortedSet {
 
   scoreOf(member: string): number | undefined {
     return this.#scores.get(member);
+  }
+
+  /** Returns a page in an order that scores do not change, and the next cursor or 0. */
+  scan(cursor: number, count: number): { readonly next: number; readonly page: readonly Scored[] } {
+    // Redis, too, ignores COUNT for a small set, and returns all of it by rank.
+    if (cursor === 0 && this.#ranked.length <= MAX_SMALL_SET)
+      return { next: 0, page: this.#ranked };
+
+    const end = cursor + count;
+    const page = [...this.#scores].slice(cursor, end);
+    return { next: end < this.#scores.size ? end : 0, page };
   }
 
   /** Sets the score of a member, or removes the member if the score is undefined. */
