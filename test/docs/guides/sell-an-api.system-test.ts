@@ -93,10 +93,10 @@ async function usageOf(app: RunningApp, limit: string, query = ''): Promise<read
   return (reply.json() as { usage: UsageRow[] }).usage;
 }
 
-/** Asserts that the guide shows this output, apart from its dates. */
+/** Asserts that the guide shows this output, apart from its dates and times. */
 function assertShown(output: string): void {
   const normalized = (text: string): string =>
-    text.replaceAll('\r', '').replaceAll(/\d{4}-\d\d-\d\d/g, 'DATE');
+    text.replaceAll('\r', '').replaceAll(/\d{4}-\d\d-\d\d(T[\d:.]+Z)?/g, 'DATE');
   assert.ok(normalized(readPage(GUIDE).text).includes(`\n${normalized(output).trim()}\n`), output);
 }
 
