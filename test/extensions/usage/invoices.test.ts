@@ -105,7 +105,7 @@ describe('a key in Authorization, without plans or customers', () => {
     const headers = { authorization: 'k4', 'x-project': 'p'.repeat(60) };
     const remaining = async () => {
       const reply = await request({ port: app.port, path: '/long', headers });
-      return /r=(\d+)/.exec(String(reply.header('ratelimit')))?.[1];
+      return /;a=(\d+)/.exec(String(reply.header('ratelimit')))?.[1];
     };
     assert.equal(await remaining(), '999');
 
