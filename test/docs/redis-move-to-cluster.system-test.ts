@@ -115,7 +115,7 @@ async function assertNothingIsLost(redis: object, directory: string): Promise<vo
   await assertAllGet(429, gateway);
   await eventually('the comparison notices the new usage', () =>
     assert
-      .rejects(runBlock('diff', { directory, gateway }), { stdout: /"units": 2,/ })
+      .rejects(runBlock('diff', { directory, gateway }), { stdout: /"units":2,/ })
       .then(() => true),
   );
   await gateway.stop();

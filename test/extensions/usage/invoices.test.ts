@@ -29,7 +29,7 @@ const KEYS = {
   combined: ['header:authorization', 'method'],
   tagged: ['cookie:session|header:authorization', 'header:host'],
 };
-const ALL_KEYS = { ...KEYS, long: ['header:authorization', 'header:x-project'] };
+const ALL_KEYS = { ...KEYS, long: ['ip', 'header:authorization', 'header:x-project'] };
 /** The first day of a customer's months, which differs from that of the limits. */
 const OWN_FIRST_DAY = MID_MONTH.firstDay + 1;
 const OVERRIDES = [
@@ -110,6 +110,7 @@ describe('a key in Authorization, without plans or customers', () => {
     assert.equal(await remaining(), '999');
 
     const { key } = await rowOf('long', '', 1);
+    assert.match(key, /^sha256=[^,]+$/);
     await request({ port: app.adminPort, method: 'DELETE', path: `/v1/limits/long/keys/${key}` });
     assert.equal(await remaining(), '999');
   });
