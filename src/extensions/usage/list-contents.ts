@@ -59,7 +59,7 @@ const PERIODS_PER_ITERATION = 20;
  * Returns the contents of a list.
  *
  * @param tables is undefined without Redis
- * @throws ProblemError if there is no such list; StoreError if Redis is unavailable
+ * @throws ProblemError if the list does not exist; StoreError if Redis is unavailable
  */
 export async function contentsOf(
   query: ListQuery,
