@@ -138,6 +138,8 @@ describe('the Redis user in docs/guides/set-up-redis.md', () => {
     const scripts = globSync('lua/**/*.lua', { cwd: ROOT })
       // The guide for Envoy's rate limit service has the commands of count.lua.
       .filter((file) => basename(file) !== 'count.lua')
+      // PERSIST is optional, and only matters for usage that an older version has written.
+      .filter((file) => basename(file) !== 'remove_ttl.lua')
       .map((file) => readFileSync(join(ROOT, file), 'utf8'));
     const called = scripts.flatMap((text) =>
       [...text.matchAll(/\bp?call\('([A-Z]+)'/g)].map(([, name = '']) => name),
