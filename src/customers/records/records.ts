@@ -269,15 +269,6 @@ export class Records {
     return this.#clients.customer.get(client);
   }
 
-  /** Returns the distinct days on which the months of customers begin, if records set them. */
-  firstDays(): number[] {
-    const days = new Set<number>();
-    for (const { firstDay } of this.#clients.customer.values()) {
-      if (firstDay !== undefined) days.add(firstDay);
-    }
-    return [...days];
-  }
-
   /**
    * Returns the distinct names of the plans that the customers of a team have. The name is
    * `undefined` for customers without a plan.

@@ -96,7 +96,7 @@ export async function contentsOf(
   for (const total of inUnit.filter(isOfToday)) add(total, total.billing, true);
 
   // Redis may have lost a period completely, or only its entry in the list of periods.
-  const firstDays = schedule.hasOtherFirstDays ? deps.records.firstDays() : [];
+  const firstDays = schedule.hasOtherFirstDays ? [...deps.records.firstDays] : [];
   const inUse = [selection.own, ...firstDays.map((day) => selection.billingPeriodFor(day))];
   for (const period of selection.billingPeriods) {
     const isKnown = stored.some(
