@@ -62,7 +62,7 @@ describe('JavaScript about the library', () => {
           limiter,
           app,
           express: () => app,
-          process: { env: { REDIS_URL: server.url } },
+          process: { env: { REDIS_URL: server.url }, once: () => {} },
           redis: client,
           request: { ip: '192.0.2.1' },
           userId: '42',

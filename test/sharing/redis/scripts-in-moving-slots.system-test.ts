@@ -11,7 +11,7 @@ import { ENDLESS_MS } from '../../support/time/endless-window.ts';
 
 const TAG = '{moving}';
 const RECORD_KEYS = ['ids', 'records'].map(inSlot);
-const USAGE_KEYS = ['processes', 'losses', 'since', 'server', 'suspected-loss'].map(inSlot);
+const USAGE_KEYS = ['processes', 'losses', 'since', 'server', 'suspected-loss', 'unaccounted'].map(inSlot);
 
 function inSlot(name: string): string {
   return `${TAG}${name}`;
@@ -27,7 +27,7 @@ function writeRecord(value: string): string[] {
 }
 
 function watchUsage(process: string, now: number): string[] {
-  return call('usage_watch', USAGE_KEYS, process, now, ENDLESS_MS, '', 1, 0, 'period old', 1);
+  return call('usage_watch', USAGE_KEYS, process, now, ENDLESS_MS, '', 1, 0, 0, 'period old', 1);
 }
 
 const CASES = [
@@ -39,13 +39,13 @@ const CASES = [
     expected: 'customer new',
   },
   {
-    // Without a suspected and a recorded loss, some keys are missing, and Redis does not start the
-    // script.
+    // Without each kind of loss, some keys are missing, and Redis does not start the script.
     name: 'the last server is remembered while a loss of usage is suspected',
     before: [
       watchUsage('pending', 1),
       ['DEL', inSlot('server')],
       ['ZADD', inSlot('server'), '1', 'another run'],
+      ['ZADD', inSlot('unaccounted'), '1', 'from crashed', '1', 'to crashed'],
       watchUsage('other', 2),
     ],
     during: watchUsage('other', 3),
