@@ -24,13 +24,15 @@ Reply    the digest
          1 if Redis has neither that version of the canary nor a newer version, or else 0
          the number of writes that have changed a record
          the number of records that repairs have written back or removed so far
-         the IDs of the skipped writes with ASSIGN_VERSION, each followed by a space
+         a list with `<id> <value>` and the version of each record that made it skip a new record
          then for up to PAGE_SIZE records, in the order of KEYS[2]: `<id> <value>`, version
 ]]
 --- @include "server_time"
 
 local ASSIGN_VERSION = 0
 local REMOVE = ''
+local DELETED = 'null'
+local BLOCK_PREFIX = 'b:'
 local NEWER = 'newer'
 local FIRST_WRITE = 7
 local ARGUMENTS_PER_WRITE = 4
@@ -166,8 +168,10 @@ local function write_record(id, version, value, replaces_up_to)
     end
   end
 
-  -- A full Redis accepts this write, and then all other writes of the script.
-  if old_member ~= nil or value == REMOVE then
+  -- A full Redis accepts this write, and then all other writes of the script. Of the new records,
+  -- only blocks and deletions get this exception, so that an import cannot exceed the memory.
+  local is_revocation = value == DELETED or string.sub(id, 1, #BLOCK_PREFIX) == BLOCK_PREFIX
+  if old_member ~= nil or value == REMOVE or is_revocation then
     redis.call('ZREM', ids_key, id)
   end
   if value ~= REMOVE then
@@ -237,7 +241,7 @@ local repaired_before = score_of(REPAIRED_MEMBER) or 0
 
 local changes = 0
 local repaired = repaired_before
-local skipped = ''
+local conflicts = {}
 for at = FIRST_WRITE, #ARGV, ARGUMENTS_PER_WRITE do
   local id = ARGV[at]
   local version = tonumber(ARGV[at + 1])
@@ -252,10 +256,12 @@ for at = FIRST_WRITE, #ARGV, ARGUMENTS_PER_WRITE do
       repaired = repaired + 1
     end
   elseif not is_repair then
-    skipped = skipped .. id .. ' '
+    local _, member = find_record(id)
+    conflicts[#conflicts + 1] = member
+    conflicts[#conflicts + 1] = redis.call('ZSCORE', ids_key, id)
   end
 end
-if #ARGV >= FIRST_WRITE then
+if changes > 0 then
   store_digest()
 end
 if repaired > repaired_before then
@@ -263,4 +269,4 @@ if repaired > repaired_before then
 end
 
 local lost = has_lost and 1 or 0
-return { digest, server_time(), lost, changes, repaired, skipped, unpack(read_page()) }
+return { digest, server_time(), lost, changes, repaired, conflicts, unpack(read_page()) }

@@ -2,6 +2,9 @@
 import { PROBLEM_TYPE } from '../http/problems/problem-error.ts';
 
 const PROBLEMS = {
+  307:
+    'The change would undo a block or a removal that is newer than the connection. Send it again ' +
+    'on a new connection.',
   400: 'The request is invalid.',
   401: 'The bearer token is missing or wrong.',
   403:
@@ -12,11 +15,14 @@ const PROBLEMS = {
   409:
     'This instance is not configured for the operation, or the operation needs a ' +
     'confirmation.',
+  412: 'The header If-Match is not the ETag that a GET of the record returns.',
   413: 'The body is too large.',
   415: 'The media type of the body is not supported.',
   422: 'The new configuration is invalid or requires a restart. The previous one stays active.',
   500: 'Internal error. See the log.',
-  503: 'The store is unreachable, or the gateway is not ready.',
+  503:
+    'The store is unreachable, the gateway is not ready, or no replica of Redis has confirmed a ' +
+    'block or a removal.',
 } as const;
 
 /**

@@ -143,8 +143,25 @@ export function routeOptions<T extends object>(
 }
 
 /** Returns the schemas of the successful response and of the usual errors. */
-export function responsesOf(result: TObject) {
+function responsesOf(result: TObject) {
   return { 200: { ...result, description: 'Done.' }, ...problems(400, 401, 404, 413, 415, 503) };
+}
+
+/** Returns the options of a route that changes records, like {@link routeOptions}. */
+export function changeOptions<T extends object>(
+  operation: string,
+  summary: string,
+  scopes: readonly AdminScope[],
+  result: TObject,
+  input: T,
+) {
+  const response = changeResponsesOf(result);
+  return routeOptions(operation, summary, scopes, result, { response, ...input });
+}
+
+/** Returns the schemas of all responses to a change. */
+export function changeResponsesOf(result: TObject) {
+  return { ...responsesOf(result), ...problems(307, 412) };
 }
 
 /**

@@ -114,11 +114,12 @@ test('the connections of a client share its limit on pipelined requests', async 
   } finally {
     scrapes.resolve();
   }
-  await first.until((text) => countResponses(text) === 21);
+  assert.equal(countResponses(await first.closed()), 1);
 
-  // Neither the answered requests nor those of the closed connection count any longer.
-  first.send(PROBE.repeat(32));
-  await first.until((text) => countResponses(text) === 21 + 32);
+  // The requests of the closed connections no longer count.
+  const third = await RawClient.open(t, admin.port);
+  third.send(PROBE.repeat(32));
+  assert.equal(countResponses(await third.closed()), 1);
 });
 
 test('pipelined requests no longer count after CONNECT has ended their connection', async (t) => {
@@ -129,7 +130,7 @@ test('pipelined requests no longer count after CONNECT has ended their connectio
 
   const second = await RawClient.open(t, admin.port);
   second.send(PROBE.repeat(32));
-  await second.until((text) => countResponses(text) === 32);
+  assert.equal(countResponses(await second.closed()), 1);
 });
 
 test('an HTTP/1.1 request without a Host header gets a 400', async (t) => {
@@ -139,16 +140,31 @@ test('an HTTP/1.1 request without a Host header gets a 400', async (t) => {
   assert.match(await client.closed(), /^HTTP\/1\.1 400 /);
 });
 
-test('a client may keep a short pipeline filled for any number of requests', async (t) => {
+test('a connection serves one request, and a change behind it has no effect', async (t) => {
   await using admin = await startAdminOnly();
   const client = await RawClient.open(t, admin.port);
-  const depth = 16;
-  client.send(PROBE.repeat(depth));
-  for (let answered = 1; answered <= 200; answered++) {
-    await client.until((text) => countResponses(text) >= answered);
-    client.send(PROBE);
-  }
-  await client.until((text) => countResponses(text) === 200 + depth);
+  const headers = 'Host: localhost\r\nContent-Type: application/json\r\nContent-Length: 2';
+  client.send(`${PROBE}PUT /v1/blocked/203.0.113.7 HTTP/1.1\r\n${headers}\r\n\r\n{}`);
+
+  const response = await client.closed();
+  assert.equal(countResponses(response), 1);
+  assert.match(response, /^connection: close\r$/im);
+  assert.equal((await admin.call({ path: '/v1/blocked/203.0.113.7' })).status, 404);
+});
+
+test('a refused request is read to its end, so that no reset hides the response', async (t) => {
+  await using admin = await startAdminOnly({ token: 'the-admin-token' });
+  const client = await RawClient.open(t, admin.port);
+  const body = ' '.repeat(2_000_000);
+  const head = `PUT /v1/customers HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}`;
+  const accepted = Promise.withResolvers<Socket>();
+  const onRequest = (message: unknown) => accepted.resolve((message as { socket: Socket }).socket);
+  subscribe('http.server.request.start', onRequest);
+  t.after(() => unsubscribe('http.server.request.start', onRequest));
+
+  client.send(`${head}\r\n\r\n${body}`);
+  assert.match(await client.closed(), /^HTTP\/1\.1 401 /);
+  assert.ok((await accepted.promise).bytesRead > body.length);
 });
 
 test('a rejected connection is released even if its client keeps it open', async (t) => {

@@ -45,7 +45,6 @@ it('an instance without its Redis does not claim that a record is missing', asyn
   await redis.stop();
 
   for (const [method, path, body] of [
-    ['DELETE', '/v1/customers/secret', undefined],
     ['PATCH', '/v1/customers/secret', { plan: 'pro' }],
     ['POST', '/v1/customers/search', { text: 'Globex' }],
   ] as const) {
@@ -53,6 +52,7 @@ it('an instance without its Redis does not claim that a record is missing', asyn
     assert.equal(status, 503);
     assert.match(detail, /cannot fetch the latest changes/);
   }
+  assert.equal((await instance.admin('DELETE', '/v1/customers/secret')).status, 503);
   const known = await instance.admin('POST', '/v1/customers/search', { text: 'ACME' });
   assert.equal(known.status, 200);
 });

@@ -271,7 +271,7 @@ describe('the store learns that the caller of a change has given up', () => {
       const headers = { 'content-type': 'application/json' };
       await running.call({ method: 'PUT', path: '/v1/customers/known', headers, body: '{}' });
 
-      const stored = Promise.withResolvers<void>();
+      const stored = Promise.withResolvers<string[]>();
       const put = t.mock.method(store, 'put', () => stored.promise);
       const client = await RawClient.open(t, running.port);
       const options = { port: running.port, method, path, headers, body: JSON.stringify(body) };
@@ -281,7 +281,7 @@ describe('the store learns that the caller of a change has given up', () => {
 
       client.socket.destroy();
       await eventually('the disconnect is noticed', isAbandoned);
-      stored.resolve();
+      stored.resolve([]);
     });
   }
 });

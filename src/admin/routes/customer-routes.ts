@@ -3,6 +3,7 @@
  * record, and change some of its fields. Their results depend on the existing records, so they
  * respond with a 503 until the instance has loaded them.
  */
+import assert from 'node:assert/strict';
 import type { Static, TSchema } from 'typebox';
 import { Type } from 'typebox';
 import { canonicalIp } from '../../base/network/ip-address.ts';
@@ -18,19 +19,18 @@ import type { AdminApp } from '../admin-server.ts';
 import { customerWarnings } from '../customer-warnings.ts';
 import { refuseLabelAsKey } from '../label-checks.ts';
 import { problems } from '../openapi-problems.ts';
-import { orUnavailable } from '../problems.ts';
 import {
   Customer,
   catchUpIf,
+  changeOptions,
+  changeResponsesOf,
   closed,
-  logAndSave,
   Outcome,
   PAGE_SIZE,
   requireRecords,
-  responsesOf,
   routeOptions,
-  watchCaller,
 } from '../record-api.ts';
+import { confirmChanges, storeChange } from '../record-changes.ts';
 import { checkFields, idOfClient, invalid, refuseUnclearSource } from '../record-checks.ts';
 
 const MAX_KEY_LENGTH = 8_192;
@@ -91,11 +91,11 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
   const summary = 'Register the API key of a new customer';
   const options = routeOptions('add customer', summary, ['customers'], Registered, {
     body: Registration,
-    response: { ...responsesOf(Registered), ...problems(409) },
+    response: { ...changeResponsesOf(Registered), ...problems(409) },
   });
 
   app.post('/v1/customers', options, async (request) => {
-    const { body, by } = request;
+    const { body } = request;
     requireRecords(deps);
     const { key: written, source: sourceName, ...value } = body;
     const key = written.trim();
@@ -109,10 +109,10 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
       if (sourceName === undefined) refuseLabelAsKey(key, source, deps);
       return value;
     };
-    const isAbandoned = await watchCaller(request, deps);
-    await orUnavailable(deps.records.updateCustomer(client, register, isAbandoned));
+    const id = { kind: 'customer', client } as const;
+    const updated = await storeChange(request, { id, compute: register }, deps);
     const warnings = customerWarnings(client, undefined, value, deps);
-    const outcome = await logAndSave(deps, by, [{ kind: 'customer', client, value }], warnings);
+    const { outcome } = await confirmChanges(request, [updated], deps, warnings);
     return { client, ...value, ...outcome };
   });
 }
@@ -150,13 +150,13 @@ function customersNamed(text: string, deps: AdminDeps): Static<typeof ListedCust
 
 function addPatch(app: AdminApp, deps: AdminDeps): void {
   const summary = 'Change some fields of an existing customer';
-  const options = routeOptions('update customer', summary, ['customers'], Patched, {
+  const options = changeOptions('update customer', summary, ['customers'], Patched, {
     params: Type.Object({ client: Type.String() }),
     body: Patch,
   });
 
   app.patch('/v1/customers/:client', options, async (request) => {
-    const { params, body, by } = request;
+    const { params, body } = request;
     requireRecords(deps);
     const { client } = idOfClient('customer', params.client, undefined, deps);
     // The other fields are not checked, so a plan that no limit has anymore prevents no change.
@@ -167,12 +167,14 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
       if (current !== undefined) return withoutNulls({ ...current, ...body });
       throw new ProblemError({ status: 404, detail: 'there is no such customer' });
     };
-    const isAbandoned = await watchCaller(request, deps);
-    const update = deps.records.updateCustomer(client, patch, isAbandoned);
-    const { before, after } = await orUnavailable(update);
-    const change = { kind: 'customer', client, value: after } as const;
+    const id = { kind: 'customer', client } as const;
+    const update = { id, compute: patch, fields: Object.keys(body) };
+    const updated = await storeChange(request, update, deps);
+    const { before, after } = updated;
+    assert.ok(after !== null, 'an edit deletes no customer');
+
     const warnings = customerWarnings(client, before, after, deps);
-    const outcome = await logAndSave(deps, by, [change], warnings);
+    const { outcome } = await confirmChanges(request, [updated], deps, warnings);
     return { before, after, ...outcome };
   });
 }

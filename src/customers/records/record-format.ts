@@ -17,20 +17,38 @@ import type { ClientRecordKind, RecordId, RecordValue } from './record.ts';
 export type RecordVersion = readonly [
   storedId: string,
   version: number,
-  value: RecordValue | null,
+  value: StoredValue | null,
   madeAt?: number,
   instance?: number,
 ];
 
+/** A value as stores keep it. */
+export interface StoredValue extends RecordValue {
+  readonly basis?: RecordBasis;
+}
+
+/** What a change knew about the earlier versions of its record. See `record-basis.ts`. */
+export interface RecordBasis {
+  /** The version that has last replaced the whole record or deleted it, or 0 if none is known. */
+  readonly since: number;
+  /** The version of each field that was set or cleared after that. */
+  readonly fields?: Readonly<Record<string, number>>;
+}
+
 /** The new value of a record, before a store has given it a version. */
 export interface StoredChange {
   readonly storedId: string;
-  readonly value: RecordValue | null;
+  readonly value: StoredValue | null;
   /**
-   * The version from which the value was computed, or 0 if the record was unknown. Such a change
-   * must not undo a newer version that its instance has not received yet, such as a deletion.
+   * The version from which the value was computed, or 0 if the record was unknown. A store that
+   * has a newer version skips the change.
    */
   readonly basedOn?: number;
+  /**
+   * When the change may have been requested, on the monotonic clock. Among peers, it loses to the
+   * changes that were made since then, which its instance may not have received yet.
+   */
+  readonly requestedAt?: number;
 }
 
 const PREFIXES: Readonly<Record<RecordId['kind'], string>> = {

@@ -3,8 +3,9 @@ import type { Clock } from '../../base/clock.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { DAY_MS } from '../../base/units.ts';
 import type { RecordValue } from './record.ts';
-import type { RecordVersion, StoredChange } from './record-format.ts';
-import { addToDigest, fingerprintOf, VERSIONS_PER_MS, winsOver } from './record-order.ts';
+import { reconcile } from './record-basis.ts';
+import type { RecordVersion, StoredChange, StoredValue } from './record-format.ts';
+import { addToDigest, fingerprintOf, winsOver } from './record-order.ts';
 
 /**
  * Records are obsolete 30 days after they have expired, and are then removed. Until then, another
@@ -92,9 +93,28 @@ export class RecordReplica {
   }
 
   /**
+   * Returns the change that gives a record a value. Instances drop a value that expired long ago,
+   * and one that has missed the change would then bring back the previous value. Such a value
+   * therefore becomes a deletion, which leaves a tombstone.
+   */
+  changeOf(storedId: string, value: StoredValue | null): StoredChange {
+    const isDeletion = isObsolete(value, this.#clock.now()) && this.has(storedId);
+    return { storedId, value: isDeletion ? null : value };
+  }
+
+  /** Returns the IDs of the changes that are based on an older version than the known version. */
+  outdatedOf(changes: readonly StoredChange[]): string[] {
+    return changes.filter((change) => this.#isOutdated(change)).map(({ storedId }) => storedId);
+  }
+
+  #isOutdated({ storedId, basedOn }: StoredChange): boolean {
+    return basedOn !== undefined && basedOn < this.versionOf(storedId);
+  }
+
+  /**
    * Merges new changes, and returns their versions. A change wins over the known version of its
    * record, even if that is from a clock that is ahead. Other records have no influence, so that
-   * concurrent changes are ordered by their time.
+   * concurrent changes are ordered by their time. Outdated changes are skipped.
    *
    * @param instance distinguishes this instance from its peers, if it has any
    */
@@ -103,7 +123,8 @@ export class RecordReplica {
     // Of several changes of one record, the last one applies.
     const latest = new Map(changes.map((change) => [change.storedId, change]));
 
-    const written = Array.from(latest.values(), (change): RecordVersion => {
+    const current = latest.values().filter((change) => !this.#isOutdated(change));
+    const written = Array.from(current, (change): RecordVersion => {
       const { storedId, value } = change;
       const version = this.#nextVersion(change, now);
       if (instance === undefined) return [storedId, version, value];
@@ -113,25 +134,19 @@ export class RecordReplica {
     return written;
   }
 
-  /**
-   * Without Redis, no store can refuse an edit of a record that a peer has deleted. The edit
-   * therefore gets the lowest possible version, so that the deletion wins when it arrives.
-   */
-  #nextVersion({ storedId, basedOn }: StoredChange, now: number): number {
-    const [, knownVersion = 0, known = null] = this.#versions.get(storedId) ?? [];
-    const isEdit = basedOn !== undefined && known !== null && !hasExpired(known, this.#clock);
-    if (isEdit) return basedOn + 1 / VERSIONS_PER_MS;
-
-    return Math.max(now, Math.floor(knownVersion) + 1);
+  #nextVersion({ storedId, requestedAt }: StoredChange, now: number): number {
+    const ageMs = requestedAt === undefined ? 0 : this.#clock.monotonic() - requestedAt;
+    return Math.max(now - Math.floor(ageMs), Math.floor(this.versionOf(storedId)) + 1);
   }
 
   /** Keeps the received versions that win over the known version, and returns them. */
   merge(received: readonly RecordVersion[]): readonly RecordVersion[] {
     const changed: RecordVersion[] = [];
     for (const record of received) {
-      if (!this.#isNews(record)) continue;
-      this.#keep(record);
-      changed.push(record);
+      const news = this.#newsOf(record);
+      if (news === undefined) continue;
+      this.#keep(news);
+      changed.push(news);
     }
 
     if (changed.length > 0) {
@@ -154,10 +169,14 @@ export class RecordReplica {
     }
   }
 
-  #isNews(record: RecordVersion): boolean {
+  /** Returns the version that replaces the known version after `record` has arrived, if any. */
+  #newsOf(record: RecordVersion): RecordVersion | undefined {
     const [storedId] = record;
     const known = this.#versions.get(storedId);
-    return known === undefined ? !this.#isObsolete(record) : winsOver(record, known);
+    if (known === undefined) return this.#isObsolete(record) ? undefined : record;
+
+    const next = winsOver(record, known) ? reconcile(record, known) : reconcile(known, record);
+    return next === known ? undefined : next;
   }
 
   #keep(record: RecordVersion): void {
@@ -192,7 +211,7 @@ export class RecordReplica {
  * `now`. The answer only changes at midnight UTC. Otherwise, the replicas of a fleet that blocks a
  * client every second would never agree, because each has removed other blocks.
  */
-export function isObsolete(value: RecordValue | null, now: number): boolean {
+function isObsolete(value: RecordValue | null, now: number): boolean {
   if (value?.expires === undefined) return false;
 
   const midnight = now - (now % DAY_MS);

@@ -1,7 +1,7 @@
 /** The contract of the stores through which instances share records, and its simplest store. */
 import type { Clock } from '../../base/clock.ts';
 import { StoreError } from '../../base/errors.ts';
-import type { StoredChange } from './record-format.ts';
+import type { RecordVersion, StoredChange } from './record-format.ts';
 import { RecordReplica } from './record-replica.ts';
 
 /** Keeps the records of this process equal to the records of all other instances. */
@@ -10,13 +10,29 @@ export interface RecordStore {
   readonly replica: RecordReplica;
   /**
    * Resolves when the changes are stored and are in the replica. If the store has a newer version
-   * than the one that a change is based on, it skips that change. A change that has failed may
-   * still take effect, but it does not replace a change that was made after the failure.
+   * than the one that a change is based on, it skips that change, and the replica gets that
+   * version. A change that has failed may still take effect, but it does not replace a change that
+   * was made after the failure.
    *
    * @param isAbandoned returns whether the caller has given up. Nothing more is sent then
+   * @returns the stored IDs of the skipped changes
    * @throws StoreError if the store is unavailable
    */
-  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void>;
+  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<readonly string[]>;
+  /**
+   * Waits until a record that was just stored has reached the replicas of Redis, or the peers.
+   * Resolves with whether a replica of Redis has confirmed it.
+   *
+   * @throws StoreError if Redis has replicas, and none of them confirms the record in time
+   */
+  waitForCopy?(record: RecordVersion): Promise<boolean>;
+  /**
+   * Reads the clock from which changes get their versions, in Unix milliseconds. Without this
+   * method, all changes are made on this instance.
+   *
+   * @throws StoreError if the store is unavailable
+   */
+  readClock?(): Promise<number>;
   /**
    * Fetches the changes of other instances. Rejects if the store is unavailable. Callers do not
    * have to wait for the previous sync, because the store keeps its transfers from overlapping.
@@ -55,8 +71,10 @@ export class MemoryRecordStore implements RecordStore {
     this.replica = new RecordReplica(clock);
   }
 
-  async put(changes: readonly StoredChange[]): Promise<void> {
+  async put(changes: readonly StoredChange[]): Promise<readonly string[]> {
+    const skipped = this.replica.outdatedOf(changes);
     this.replica.write(changes);
+    return skipped;
   }
 
   async sync(): Promise<void> {}

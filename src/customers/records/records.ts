@@ -1,5 +1,4 @@
 /** Reads and changes records: customers, blocked and exempt clients, and overrides. */
-import { isDeepStrictEqual } from 'node:util';
 import type { Clock, Timer } from '../../base/clock.ts';
 import { withDeadline } from '../../base/clock.ts';
 import { PeerError, reasonOf, StoreError } from '../../base/errors.ts';
@@ -14,7 +13,6 @@ import type {
   ClientRecordId,
   ClientRecordKind,
   ClientRecordValues,
-  Customer,
   OverrideId,
   OverrideRecord,
   RecordChange,
@@ -22,11 +20,15 @@ import type {
   RecordId,
   RecordValue,
 } from './record.ts';
+import { withoutBasis } from './record-basis.ts';
+import type { RecordVersion } from './record-format.ts';
 import { formatRecordId, parseRecordId } from './record-format.ts';
 import type { RecordReplica } from './record-replica.ts';
-import { hasExpired, isObsolete, RECORDS_PER_ITERATION } from './record-replica.ts';
+import { hasExpired, RECORDS_PER_ITERATION } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import { MemoryRecordStore, stopIfAbandoned } from './record-store.ts';
+import type { RecordUpdate, UpdateCaller, UpdatedRecord } from './record-updates.ts';
+import { RecordUpdates } from './record-updates.ts';
 import { TeamIndex } from './team-index.ts';
 
 const SYNC_EVERY_MS = 500;
@@ -58,6 +60,7 @@ export class Records {
   readonly replica: RecordReplica;
   readonly #clock: Clock;
   readonly #store: RecordStore;
+  readonly #updates: RecordUpdates;
   /** The values by kind and client, so that a request does not have to build stored IDs. */
   readonly #clients: { [Kind in ClientRecordKind]: Map<string, ClientRecordValues[Kind]> } = {
     customer: new Map(),
@@ -82,6 +85,7 @@ export class Records {
   constructor(clock: Clock, store: RecordStore = new MemoryRecordStore(clock)) {
     this.#clock = clock;
     this.#store = store;
+    this.#updates = new RecordUpdates(clock, store);
     this.replica = store.replica;
 
     for (const [storedId, , value] of this.replica.versions()) this.#index(storedId, value);
@@ -191,48 +195,36 @@ export class Records {
    */
   async put(changes: readonly RecordChange[], isAbandoned?: () => boolean): Promise<void> {
     stopIfAbandoned(isAbandoned);
-    const stored = changes.map((change) => {
-      const storedId = formatRecordId(change);
-      // Instances drop a value that expired long ago, and one that has missed the change would then
-      // bring back the previous value. A deletion leaves a tombstone, which prevents that.
-      const isDeletion = isObsolete(change.value, this.#clock.now()) && this.replica.has(storedId);
-      return { storedId, value: isDeletion ? null : change.value };
-    });
+    const stored = changes.map((each) => this.replica.changeOf(formatRecordId(each), each.value));
     await this.#store.put(stored, isAbandoned);
   }
 
   /**
-   * Computes a customer's record from its current value, and stores it. A read followed by
-   * {@link put} could bring back a customer that another instance has just deleted. Here, Redis
-   * skips such a write, and `compute` is called again with the newer value. Among peers, the write
-   * succeeds, but loses to the deletion when that arrives.
-   *
-   * @param compute returns a record that has not expired, or throws to change nothing
-   * @param isAbandoned see {@link RecordStore.put}
+   * Computes records from their current values, and stores them, as {@link RecordUpdates} does.
    * @throws StoreError if the store is unavailable
    */
-  async updateCustomer(
-    client: string,
-    compute: (current: Customer | undefined) => Customer,
-    isAbandoned?: () => boolean,
-  ): Promise<{ readonly before: Customer | undefined; readonly after: Customer }> {
-    const storedId = formatRecordId({ kind: 'customer', client });
-    for (;;) {
-      stopIfAbandoned(isAbandoned);
-      const basedOn = this.replica.versionOf(storedId);
-      const before = this.ofClient('customer', client);
-      const after = compute(before);
-      await this.#store.put([{ storedId, value: after, basedOn }]);
+  update<Value extends RecordValue>(
+    updates: readonly RecordUpdate<Value>[],
+    caller: UpdateCaller = {},
+  ): Promise<UpdatedRecord<Value>[]> {
+    return this.#updates.run(updates, caller);
+  }
 
-      // Redis also skips the retry of a write that has timed out but succeeded. A skipped write is
-      // therefore no sign of a conflict, and the stored value is compared instead.
-      if (isDeepStrictEqual(this.#clients.customer.get(client), after)) return { before, after };
-      if (this.replica.versionOf(storedId) === basedOn) {
-        // Redis has a newer version, but did not return it, so another attempt would fail, too.
-        // This happens after a loss of data, until the repair of this instance has read it.
-        throw new StoreError('SLUICE_STORE_REPLY', 'its records are being restored, so try again');
-      }
-    }
+  /** See {@link RecordStore.waitForCopy}. */
+  async waitForCopy(id: RecordId): Promise<boolean> {
+    const record = this.replica.get(formatRecordId(id));
+    return record !== undefined && (await this.#store.waitForCopy?.(record)) === true;
+  }
+
+  /**
+   * Resolves with the milliseconds since a change was made, by the clock of the store. Resolves
+   * with undefined if this instance has no store, and so knows each change immediately.
+   *
+   * @throws StoreError if the store is unavailable
+   */
+  async ageOf([, version]: RecordVersion): Promise<number | undefined> {
+    const now = await this.#store.readClock?.();
+    return now === undefined ? undefined : now - version;
   }
 
   /** Returns the value of a record of any kind. */
@@ -415,10 +407,11 @@ export class Records {
     this.#listeners.push(listener);
   }
 
-  #index(storedId: string, value: RecordValue | null): void {
+  #index(storedId: string, stored: RecordValue | null): void {
     const id = parseRecordId(storedId);
     if (id === undefined) return;
 
+    const value = withoutBasis(stored);
     if (id.kind === 'override') setOrDelete(this.#overridesOf(id.limit), id.key, value);
     else if (id.kind === 'customer') this.#indexCustomer(id.client, value);
     else setOrDelete(this.#clients[id.kind], id.client, value);

@@ -10,7 +10,8 @@ import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
 import type { Heartbeat, QuestionCarrier } from '../../redis/heartbeat.ts';
 import type { ScriptRunner } from '../../redis/lua-script.ts';
 import type { RedisKeys } from '../../redis/redis-keys.ts';
-import type { StoredChange } from './record-format.ts';
+import { waitForReplica } from '../../redis/replica-wait.ts';
+import type { RecordVersion, StoredChange } from './record-format.ts';
 import { RecordRepair } from './record-repair.ts';
 import type { RecordReplica } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
@@ -70,8 +71,17 @@ export class RedisRecordStore implements RecordStore {
     return this.#setbacks.areFrequent;
   }
 
-  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
+  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<readonly string[]> {
     return this.#redis.put(changes, isAbandoned);
+  }
+
+  waitForCopy([member, score]: RecordVersion): Promise<boolean> {
+    const { runner, clock, keys } = this.#options;
+    return waitForReplica(runner, clock, { key: keys.recordIds, member, score });
+  }
+
+  readClock(): Promise<number> {
+    return this.#redis.readClock();
   }
 
   catchUp(): Promise<void> {

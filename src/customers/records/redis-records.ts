@@ -37,8 +37,8 @@ type Write = readonly [storedId: string, version: number, json: string, replaces
 interface Reply {
   /** The number of writes that have changed a record in Redis. */
   readonly writtenCount: number;
-  /** The IDs of the changes that Redis has skipped, because it has a newer version. */
-  readonly skippedIds: readonly string[];
+  /** The newer versions because of which Redis has skipped changes. */
+  readonly conflicts: readonly RecordVersion[];
   readonly records: readonly RecordVersion[];
   readonly mergedCount: number;
   /** The places of the oldest and of the newest record in `records`. */
@@ -118,6 +118,12 @@ export class RedisRecords {
     await this.#exchange(noWrites);
   }
 
+  /** Resolves with the Unix time of Redis. */
+  async readClock(): Promise<number> {
+    await this.readNewer();
+    return this.#redisTime;
+  }
+
   /** Reads the page that ends at `cursor`, including the record at the cursor. */
   async readOlder(cursor: Cursor): Promise<OlderPage> {
     const { records, mergedCount, first } = await this.#inTurn(() =>
@@ -136,16 +142,20 @@ export class RedisRecords {
    * was changed before this call has ended. Either order is valid then, so the write is sent again.
    *
    * @param isAbandoned returns whether the caller has given up. Nothing more is sent then
+   * @returns the IDs of the changes with `basedOn` that Redis has skipped
    */
-  async put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
+  async put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<string[]> {
     // Of several changes of one record, the last one applies.
     const latest = new Map(changes.map((change) => [change.storedId, change]));
+    const skippedIds: string[] = [];
     for (const page of pagesOf([...latest.values()], WRITE_PAGE)) {
-      await this.#putPage(page, isAbandoned);
+      skippedIds.push(...(await this.#putPage(page, isAbandoned)));
     }
+    return skippedIds;
   }
 
-  async #putPage(page: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
+  async #putPage(page: readonly StoredChange[], isAbandoned?: () => boolean): Promise<string[]> {
+    const skippedIds: string[] = [];
     let unstored = page;
     let firstSkippedAt: number | undefined;
     let toleranceMs = 0;
@@ -156,17 +166,26 @@ export class RedisRecords {
     };
 
     while (unstored.length > 0) {
-      const { skippedIds } = await this.#exchange(writes);
-      // A change with `basedOn` is not sent again, because its caller has to compute a new value.
-      unstored = unstored.filter(
-        ({ storedId, basedOn }) => basedOn === undefined && skippedIds.includes(storedId),
-      );
+      const { conflicts } = await this.#exchange(writes);
+      const newer = new Map(conflicts.map(([storedId, version]) => [storedId, version]));
+      unstored = unstored.flatMap((change) => {
+        const version = newer.get(change.storedId);
+        if (version === undefined) return [];
+        if (change.basedOn === undefined) return [change];
+        // The replica refuses an obsolete record, which is as good as no record.
+        if (!this.replica.has(change.storedId)) return [{ ...change, basedOn: version }];
+
+        // The caller has to compute a new value.
+        skippedIds.push(change.storedId);
+        return [];
+      });
 
       // Another instance may change the record during every round trip. To end that, the write also
       // replaces versions that are newer by up to the time between its first and its latest skip.
       firstSkippedAt ??= this.#redisTime;
       toleranceMs = Math.max(0, this.#redisTime - firstSkippedAt);
     }
+    return skippedIds;
   }
 
   /** Writes one page of records with their versions. Resolves with how many Redis has lacked. */
@@ -226,7 +245,7 @@ export class RedisRecords {
     const head = [...cursor, direction, replica.highestVersion, canaryId, canaryVersion];
     const args = [...head, ...writes.flat()];
     const reply = await this.#run(args);
-    const [digest, time, hasLost, writtenCount, repairedCount, skippedIds, ...page] = reply;
+    const [digest, time, hasLost, writtenCount, repairedCount, newer, ...page] = reply;
 
     this.#redisDigest = Number(digest);
     this.#redisTime = Number(time);
@@ -234,6 +253,9 @@ export class RedisRecords {
     const places = Array.from(pagesOf(page, 2), parseCursor);
     const records = places.map(parseRecord);
     const mergedCount = replica.merge(records).length;
+    // A version that was written back may lie before the cursor, where no page would find it.
+    const conflicts = Array.from(pagesOf(newer, 2), parseCursor).map(parseRecord);
+    replica.merge(conflicts);
 
     for (const record of records) {
       // The replica refuses only obsolete records.
@@ -247,7 +269,7 @@ export class RedisRecords {
     }
     return {
       writtenCount: Number(writtenCount),
-      skippedIds: skippedIds.match(/[^ ]+/g) ?? [],
+      conflicts,
       records,
       mergedCount,
       first: places[0],
@@ -289,7 +311,7 @@ type ScriptReply = [
   hasLost: number | string,
   writtenCount: number | string,
   repairedCount: number | string,
-  skippedIds: string,
+  conflicts: string[],
   ...membersAndScores: string[],
 ];
 

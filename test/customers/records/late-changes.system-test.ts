@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import { StoreError } from '../../../src/base/errors.ts';
 import { DAY_MS } from '../../../src/base/units.ts';
 import type { RecordChange, RecordId } from '../../../src/customers/records/record.ts';
+import { edit } from './customer-updates.ts';
 import { CALL_MS, SlowRedisFleet } from './slow-redis-fleet.ts';
 
 const CUSTOMER = { kind: 'customer', client: '7' } as const;
@@ -68,6 +69,33 @@ it('a call that was repeated successfully does not undo a later deletion', async
   await assertEverywhere(fleet, CUSTOMER, undefined);
 });
 
+it('an edit does not bring back a customer whose removal Redis has lost', async () => {
+  await using fleet = await SlowRedisFleet.start(10);
+  const [removing, editing] = [await fleet.join(), await fleet.join()];
+  const rollBack = await fleet.snapshot();
+  // The second instance no longer syncs, so it never receives the removal.
+  editing.stop();
+  await fleet.finish(removing.put([DELETION]));
+  await rollBack();
+
+  fleet.isLate = ({ instance }) => instance === 0;
+  await fleet.finish(edit(editing, CUSTOMER.client, { plan: 'pro' }));
+  fleet.isLate = () => false;
+  await fleet.runUntilQuiet();
+
+  assert.equal(removing.read(CUSTOMER), undefined);
+  assert.equal((await fleet.join()).read(CUSTOMER), undefined);
+});
+
+it('simultaneous updates of one record on one instance need one call each', async () => {
+  await using fleet = await SlowRedisFleet.start(10);
+  const records = await fleet.join();
+
+  const edits = Array.from({ length: 20 }, (_, i) => edit(records, '7', { label: String(i) }));
+  await fleet.finish(Promise.all(edits));
+  assert.equal(fleet.written, 20);
+});
+
 describe('after its caller has given up', () => {
   it('an import stops, so that it does not undo a later deletion', async () => {
     await using fleet = await SlowRedisFleet.start(IMPORT.length);
@@ -91,9 +119,9 @@ describe('after its caller has given up', () => {
     await fleet.finish(records.put([DELETION]));
 
     const isAbandoned = (): boolean => true;
-    const register = () => ({});
+    const registration = { id: CUSTOMER, compute: () => ({}) };
     await fleet.finish(assert.rejects(records.put([SET], isAbandoned), StoreError));
-    const registered = records.updateCustomer(CUSTOMER.client, register, isAbandoned);
+    const registered = records.update([registration], { isAbandoned });
     await fleet.finish(assert.rejects(registered, StoreError));
     await assertEverywhere(fleet, CUSTOMER, undefined);
   });

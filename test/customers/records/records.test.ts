@@ -10,6 +10,7 @@ import { formatRecordId } from '../../../src/customers/records/record-format.ts'
 import { RecordReplica } from '../../../src/customers/records/record-replica.ts';
 import { Records } from '../../../src/customers/records/records.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
+import { edit, register } from './customer-updates.ts';
 
 const DAY = 86_400_000;
 
@@ -181,14 +182,14 @@ test('without Redis, a deletion wins over the later updates of a peer that misse
 
   await a.put([{ ...id, value: null }]);
   clock.advance(60_000);
-  await b.updateCustomer(id.client, (current) => ({ ...current, plan: 'pro' }));
-  await b.updateCustomer(id.client, (current) => ({ ...current, team: 'red' }));
+  await edit(b, id.client, { plan: 'pro' });
+  await edit(b, id.client, { team: 'red' });
   a.replica.merge([...b.replica.versions()]);
   assert.equal(a.read(id), undefined);
 
   // Registering the key again is not an edit, even on an instance that has never heard of it.
   const c = new Records(clock);
-  await c.updateCustomer(id.client, () => ({ label: 'again' }));
+  await register(c, id.client, { label: 'again' });
   a.replica.merge([...c.replica.versions()]);
   assert.deepEqual(a.read(id), { label: 'again' });
 });
@@ -202,7 +203,7 @@ test('without Redis, an expired key that is registered again wins over its delet
   await a.put([{ ...id, value: null }]);
 
   clock.advance(2 * DAY);
-  await b.updateCustomer(id.client, () => ({ label: 'again' }));
+  await register(b, id.client, { label: 'again' });
   a.replica.merge([...b.replica.versions()]);
 
   assert.deepEqual(a.read(id), { label: 'again' });

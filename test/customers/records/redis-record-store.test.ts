@@ -20,6 +20,7 @@ import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
+import { edit } from './customer-updates.ts';
 
 /** An instance with its own connection. */
 async function join(
@@ -159,20 +160,20 @@ test('an update is computed from changes that its instance has not received yet'
   await a.put([{ ...id, value: { label: 'ACME' } }]);
 
   await Promise.all([
-    a.updateCustomer(id.client, (current) => ({ ...current, team: 'red' })),
-    b.updateCustomer(id.client, (current) => ({ ...current, plan: 'pro' })),
-    b.updateCustomer(id.client, (current) => ({ ...current, firstDay: 5 })),
+    edit(a, id.client, { team: 'red' }),
+    edit(b, id.client, { plan: 'pro' }),
+    edit(b, id.client, { firstDay: 5 }),
   ]);
   const merged = { label: 'ACME', team: 'red', plan: 'pro', firstDay: 5 };
   assert.deepEqual((await join(t, redis, clock)).read(id), merged);
 
   await a.put([{ ...id, value: null }]);
-  const update = b.updateCustomer(id.client, (current) => current ?? assert.fail('it is deleted'));
+  const update = edit(b, id.client, {});
   await assert.rejects(update, /it is deleted/);
   assert.equal((await join(t, redis, clock)).read(id), undefined);
 });
 
-test('an update fails if Redis has restored a version that the instance cannot read', async (t) => {
+test('an update sees a version that was restored behind the records that it has read', async (t) => {
   await using redis = await startRedis();
   // This clock stands still, so the instance does not sync by itself.
   const a = await join(t, redis, new VirtualClock());
@@ -185,11 +186,16 @@ test('an update fails if Redis has restored a version that the instance cannot r
     (await membersIn(redis)).includes('c:first null'),
   );
 
-  let attempts = 0;
-  const update = a.updateCustomer('first', () => {
-    assert.ok(++attempts < 10, 'the update is repeated endlessly');
-    return { plan: 'pro' };
-  });
-  await assert.rejects(update, /its records are being restored/);
+  await assert.rejects(edit(a, 'first', { plan: 'pro' }), /it is deleted/);
   assert.match(await membersIn(redis), /c:first null/);
+});
+
+test('an update replaces an obsolete record that Redis still has', async (t) => {
+  await using redis = await startRedis();
+  await redis.cli('ZADD', 'team:{fleet}:records', '5', 'b:old {"expires":"2001-01-01T00:00:00Z"}');
+  const records = await join(t, redis, new VirtualClock());
+  const id = { kind: 'block', client: 'old' } as const;
+
+  await records.update([{ id, compute: () => ({}) }]);
+  assert.equal(await membersIn(redis), 'b:old {}');
 });

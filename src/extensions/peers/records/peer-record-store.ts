@@ -1,6 +1,7 @@
 /** Shares records between peers, for instances without Redis and while Redis is being added. */
 
 import type { Clock } from '../../../base/clock.ts';
+import { withDeadline } from '../../../base/clock.ts';
 import { CoalescedRuns } from '../../../base/coalesced-runs.ts';
 import { PeerError, WireError } from '../../../base/errors.ts';
 import { hash } from '../../../base/hash.ts';
@@ -42,6 +43,8 @@ interface SyncRequest {
 const RECORDS_PER_RESPONSE = 1_000;
 /** More than one peer is asked, because a process that uses the library may keep no records. */
 const OLDEST_PEERS = 3;
+/** A peer that hangs delays the response to a revocation by this long. */
+const COPY_WAIT_MS = 1_000;
 
 const readVersions = array(readVersion);
 const readRequest = tuple(readVersions, safeInteger, text, boolean);
@@ -57,6 +60,8 @@ export class PeerRecordStore implements RecordStore {
   readonly #fetches = new CoalescedRuns();
   /** The one fetch that is reading the pages after its first page. */
   #transfer: Promise<void> | undefined;
+  /** The requests that are sending changes to peers. They never reject. */
+  readonly #sends = new Set<Promise<unknown>>();
 
   constructor(options: PeerRecordStoreOptions) {
     this.#options = options;
@@ -76,12 +81,27 @@ export class PeerRecordStore implements RecordStore {
     return this.#options.membership.peers.length > 0;
   }
 
-  async put(changes: readonly StoredChange[]): Promise<void> {
+  async put(changes: readonly StoredChange[]): Promise<readonly string[]> {
     const { self, peers } = this.#options.membership;
+    const skipped = this.replica.outdatedOf(changes);
     const written = this.replica.write(changes, hash(self.address, 0));
-    for (const peer of peers) {
-      this.#exchange(peer, written, '').catch(() => {});
-    }
+
+    const sent = Promise.allSettled(peers.map((peer) => this.#exchange(peer, written, '')));
+    this.#sends.add(sent);
+    void sent.then(() => this.#sends.delete(sent));
+    return skipped;
+  }
+
+  /** The caller's next request then finds the record on each peer that is reachable. */
+  async waitForCopy(): Promise<boolean> {
+    const sent = Promise.all(this.#sends);
+    const late = (): Error => new Error('no reply');
+    await withDeadline(this.#options.clock, COPY_WAIT_MS, sent, late).catch(() => {});
+    return false;
+  }
+
+  async readClock(): Promise<number> {
+    return this.#options.clock.now();
   }
 
   async sync(): Promise<void> {

@@ -1,7 +1,7 @@
 /** Keeps records in Redis, and carries over those of peers that do not have Redis yet. */
 
 import { CoalescedRuns } from '../../../base/coalesced-runs.ts';
-import type { StoredChange } from '../../../customers/records/record-format.ts';
+import type { RecordVersion, StoredChange } from '../../../customers/records/record-format.ts';
 import type { RecordReplica } from '../../../customers/records/record-replica.ts';
 import type { RecordStore } from '../../../customers/records/record-store.ts';
 import type { RedisRecordStore } from '../../../customers/records/redis-record-store.ts';
@@ -28,8 +28,16 @@ export class RedisAndPeerRecordStore implements RecordStore {
     this.#peers = peers;
   }
 
-  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<void> {
+  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<readonly string[]> {
     return this.#redis.put(changes, isAbandoned);
+  }
+
+  waitForCopy(record: RecordVersion): Promise<boolean> {
+    return this.#redis.waitForCopy(record);
+  }
+
+  readClock(): Promise<number> {
+    return this.#redis.readClock();
   }
 
   async sync(): Promise<void> {
