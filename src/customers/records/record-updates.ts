@@ -94,19 +94,25 @@ export class RecordUpdates {
     let attempts: Attempt<Value>[] = [];
     for (const update of updates) attempts.push(await this.#prepare(update, caller));
 
-    while (attempts.length > 0) {
+    for (let round = 1; attempts.length > 0; round++) {
       stopIfAbandoned(caller.isAbandoned);
       const changes = attempts.map(({ change }) => change);
       const skipped = new Set(await this.#store.put(changes, caller.isAbandoned));
 
       const next: Attempt<Value>[] = [];
       for (const attempt of attempts) {
-        // Redis also skips the retry of a write that has timed out but succeeded.
-        const isStored = !skipped.has(attempt.change.storedId) || this.#hasValueOf(attempt);
-        const retry = isStored ? attempt : await this.#prepare(attempt.update, caller);
-        // The other change may have left nothing to do, as a longer block does.
-        if (isStored || this.#hasValueOf(retry)) results.push(retry);
-        else next.push(retry);
+        // Redis also skips the retry of a write that has timed out but succeeded. And the other
+        // change may have left nothing to do, as a longer block does. A block still needs a version
+        // that is newer than its request, and the first conflict may be with an older version.
+        const needsVersion = round === 1 && attempt.id.kind === 'block' && attempt.after !== null;
+        const isDone = (each: Attempt<Value>): boolean => !needsVersion && this.#hasValueOf(each);
+
+        if (!skipped.has(attempt.change.storedId) || isDone(attempt)) {
+          results.push(attempt);
+          continue;
+        }
+        const retry = await this.#prepare(attempt.update, caller);
+        (isDone(retry) ? results : next).push(retry);
       }
       attempts = next;
     }

@@ -189,6 +189,7 @@ test('without Redis, a deletion wins over the later updates of a peer that misse
 
   // Registering the key again is not an edit, even on an instance that has never heard of it.
   const c = new Records(clock);
+  clock.advance(1_000);
   await register(c, id.client, { label: 'again' });
   a.replica.merge([...c.replica.versions()]);
   assert.deepEqual(a.read(id), { label: 'again' });

@@ -158,6 +158,7 @@ test('an update is computed from changes that its instance has not received yet'
   const [a, b] = await Promise.all([join(t, redis, clock), join(t, redis, clock)]);
   const id = { kind: 'customer', client: 'jwt:sub=42' } as const;
   await a.put([{ ...id, value: { label: 'ACME' } }]);
+  await b.catchUp();
 
   await Promise.all([
     edit(a, id.client, { team: 'red' }),

@@ -57,6 +57,22 @@ describe('blocks on the dashboard', () => {
   });
   after(() => browser.close());
 
+  it('do not shorten a permanent block, and say so', async () => {
+    await using app = await start();
+    const path = '/v1/blocked/10.0.0.0%2F24';
+    const headers = { 'content-type': 'application/json' };
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
+    const { page } = watched;
+    await request({ port: app.adminPort, method: 'PUT', path, headers, body: '{}' });
+
+    await page.click('#client-add');
+    await page.fill('#c-client', '10.0.0.0/24');
+    await page.click('[data-list=blocked]');
+
+    await page.waitForSelector('#client :text("the permanent block stays")');
+    assert.deepEqual((await request({ port: app.adminPort, path })).json(), {});
+  });
+
   it('stop a flood from 500 addresses by its user agent, and can be undone', async () => {
     await using app = await start();
     await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);

@@ -193,3 +193,40 @@ test('an instance catches up with a change that only one of its peers has', asyn
   await net.advance(5_000, 50);
   assert.equal(await withoutPeer, false);
 });
+
+test('a late change loses to a later removal that its instance has missed', async () => {
+  const net = new PeerNet();
+  const [first, second] = [net.host('a:1'), net.host('b:1')];
+  const [a, b] = [await join(net, first), await join(net, second)];
+  const id = { kind: 'customer', client: 'jwt:sub=1' } as const;
+
+  const requestedAt = net.clock.monotonic();
+  await net.advance(1_000);
+  await b.put([{ ...id, value: null }]);
+  await net.advance(1_000);
+  await a.update([{ id, compute: () => PRO }], { requestedAt });
+
+  net.meet(first, second);
+  await net.advance(2_000, 50);
+  assert.deepEqual([a.read(id), b.read(id)], [undefined, undefined]);
+});
+
+test('the wait for a copy ends when the peers have the record, or when one hangs', async () => {
+  const net = new PeerNet();
+  const [first, second] = [net.host('a:1'), net.host('b:1')];
+  const [a, b] = [await join(net, first), await join(net, second)];
+  for (const each of [a, b]) each.stop();
+  net.meet(first, second);
+
+  for (const [delayMs, expected] of [
+    [100, {}],
+    [60_000, undefined],
+  ] as const) {
+    net.delayMs = delayMs;
+    const id = { kind: 'block', client: `after=${delayMs}` } as const;
+    await a.put([{ ...id, value: {} }]);
+    const copy = a.waitForCopy(id).then(() => b.read(id));
+    await net.advance(1_500, 50);
+    assert.deepEqual(await copy, expected);
+  }
+});
