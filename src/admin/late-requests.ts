@@ -17,7 +17,7 @@ import { parseRecordId } from '../customers/records/record-format.ts';
 import type { Records } from '../customers/records/records.ts';
 import { isRevocation } from '../customers/records/revocation-rules.ts';
 
-/** If the time of a revocation is unknown, only a request that has taken longer than this is late. */
+/** If the time of a revocation is unknown, a request is late if it has taken longer than this. */
 const PROMPT_MS = 1_000;
 /** Clocks are read in whole milliseconds. */
 const ROUNDING_MS = 1;

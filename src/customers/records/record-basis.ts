@@ -69,7 +69,7 @@ export function reconcile(winner: RecordVersion, loser: RecordVersion): RecordVe
   return merged === undefined ? winner : derive(merged);
 }
 
-/** Takes each field from the version that has set it last. Returns undefined if that is `winner`. */
+/** Takes each field from the version that set it last. Returns undefined if that is `winner`. */
 function mergeFields(winner: RecordVersion, loser: RecordVersion): StoredValue | undefined {
   const names = [winner, loser].flatMap((record) => [
     ...Object.keys(withoutBasis(record[2]) ?? {}),
