@@ -165,11 +165,12 @@ for (const [name, startFleet] of Object.entries(FLEETS)) {
 
     await t.test('a late request undoes no removal, but its repetition does', async (t) => {
       const path = '/v1/customers/late';
-      for (const late of [
+      const calls: Call[] = [
         ['PUT', path, {}],
         ['POST', '/v1/customers', { key: 'late' }],
         ['PUT', '/v1/customers', { customers: { other: {}, late: {} } }],
-      ] as const) {
+      ];
+      for (const late of calls) {
         await change(b, 'PUT', path, {});
         const send = await connectEarly(t, a);
         await change(b, 'DELETE', path);

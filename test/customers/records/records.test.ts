@@ -137,7 +137,7 @@ test('an instance is ready after its first sync, or after 2 s with a warning', a
     let syncs = 0;
     const records = new Records(clock, {
       replica: new RecordReplica(clock),
-      async put() {},
+      put: async () => [],
       async sync() {
         if (syncs++ < failures) throw new Error('redis: not connected');
       },
