@@ -4,7 +4,7 @@ and of equal versions the record with the highest fingerprint. Several IDs can h
 version, because instances also write back what they have received from peers.
 
 KEYS[1]  sorted set of IDs by version. The scores of two more members are the digest of all records,
-         and the number of records that repairs have changed.
+         and the number of records that repairs have changed. See also include/restore_notice.lua.
 KEYS[2]  sorted set of records by version; each member is `<id> <value>`
 
 ARGV[1]  the version of the record at the cursor, or 0
@@ -13,6 +13,7 @@ ARGV[3]  'newer' to read the page after the cursor, or 'older' for the page that
 ARGV[4]  the highest version that the instance has seen. Redis may have lost that version.
 ARGV[5]  the ID of the canary, a record that Redis has stored earlier, or an empty string
 ARGV[6]  the version of the canary, or 0
+ARGV[7]  1 if the instance has records to write back after a loss, or else 0
 then for each record to write:
          its ID
          its version, or ASSIGN_VERSION for a new record
@@ -24,9 +25,11 @@ Reply    the digest
          1 if Redis has neither that version of the canary nor a newer version, or else 0
          the number of writes that have changed a record
          the number of records that repairs have written back or removed so far
+         the milliseconds for which the notice of a restore still applies, or 0
          a list with `<id> <value>` and the version of each record that made it skip a new record
          then for up to PAGE_SIZE records, in the order of KEYS[2]: `<id> <value>`, version
 ]]
+--- @include "restore_notice"
 --- @include "server_time"
 
 local ASSIGN_VERSION = 0
@@ -34,7 +37,7 @@ local REMOVE = ''
 local DELETED = 'null'
 local BLOCK_PREFIX = 'b:'
 local NEWER = 'newer'
-local FIRST_WRITE = 7
+local FIRST_WRITE = 8
 local ARGUMENTS_PER_WRITE = 4
 local PAGE_SIZE = 500
 local LAST_RANK = -1
@@ -57,6 +60,7 @@ local direction = ARGV[3]
 local seen_version = math.max(tonumber(ARGV[4]), cursor_version)
 local canary_id = ARGV[5]
 local canary_version = tonumber(ARGV[6])
+local is_restoring = ARGV[7] == '1'
 
 local digest = 0
 
@@ -153,12 +157,14 @@ end
 -- Writes or removes a record, unless the stored record wins. Returns whether that was a change.
 local function write_record(id, version, value, replaces_up_to)
   local member = id .. ' ' .. value
-  -- Another instance has written the same record back. This check costs less than the search.
-  if tonumber(redis.call('ZSCORE', records_key, member)) == version then
-    return false
+  local old_version, old_member = 0, nil
+  if score_of(id) ~= nil then
+    -- Another instance has written the same record back. This check costs less than the search.
+    if tonumber(redis.call('ZSCORE', records_key, member)) == version then
+      return false
+    end
+    old_version, old_member = find_record(id)
   end
-
-  local old_version, old_member = find_record(id)
   if version < old_version or replaces_up_to < old_version then
     return false
   end
@@ -203,11 +209,12 @@ local function rebuild_ids()
   store_digest()
 end
 
+-- Returns true if it has deleted the sorted set of IDs.
 local function load_digest()
   -- If Redis has evicted only the records, the IDs go too, so that instances restore the two sets.
   if redis.call('ZCARD', records_key) == 0 then
     redis.call('DEL', ids_key)
-    return
+    return true
   end
 
   local stored_digest = score_of(DIGEST_MEMBER)
@@ -235,7 +242,8 @@ local function read_page()
   return redis.call('ZRANGE', records_key, first, last, 'WITHSCORES')
 end
 
-load_digest()
+local notice_ends_at = read_notice(ids_key)
+local has_deleted_ids = load_digest()
 local has_lost = (score_of(canary_id) or 0) < canary_version
 local repaired_before = score_of(REPAIRED_MEMBER) or 0
 
@@ -268,5 +276,14 @@ if repaired > repaired_before then
   redis.call('ZADD', ids_key, repaired, REPAIRED_MEMBER)
 end
 
+local now = server_time()
+local notice_ms = remaining_of_notice(notice_ends_at, now)
+if has_lost or is_restoring then
+  notice_ms = NOTICE_MS
+  write_notice(ids_key, now + notice_ms)
+elseif has_deleted_ids and notice_ms > 0 then
+  write_notice(ids_key, notice_ends_at)
+end
+
 local lost = has_lost and 1 or 0
-return { digest, server_time(), lost, changes, repaired, conflicts, unpack(read_page()) }
+return { digest, now, lost, changes, repaired, notice_ms, conflicts, unpack(read_page()) }

@@ -45,6 +45,11 @@ export interface RecordStore {
    * @throws StoreError if Redis is unavailable; PeerError if a peer is unreachable
    */
   catchUp?(): Promise<void>;
+  /**
+   * Why records may be missing since the start, although a sync has succeeded. It is undefined once
+   * the replica is complete. A store that has found no records at all may still learn otherwise.
+   */
+  readonly whyIncomplete?: string | undefined;
   /** Returns whether a regular sync is needed. Without this method, it always is. */
   needsSync?(): boolean;
   /** Calls `listener` when the store has heard that the replica may be outdated. */

@@ -80,7 +80,11 @@ export class Records {
   /** The first syncs that have yet to succeed: of this process, and of a worker's supervisor. */
   readonly #firstSyncs = new Set<Promise<void>>();
   readonly #syncListeners: (() => void)[] = [];
-  #lastSyncFailure: string | undefined;
+  readonly #expectListeners: (() => void)[] = [];
+  /** Ends this process's own wait for a sync. It is undefined while the process does not wait. */
+  #endWait: (() => void) | undefined;
+  /** Why the latest sync has failed, or undefined if it has succeeded. */
+  #syncFailure: string | undefined;
 
   constructor(clock: Clock, store: RecordStore = new MemoryRecordStore(clock)) {
     this.#clock = clock;
@@ -100,23 +104,29 @@ export class Records {
     return this.replica.size;
   }
 
-  /** Whether no sync has succeeded since the start, so that any record may be missing. */
+  /** Whether no sync has brought all records since the start, so that any record may be missing. */
   get awaitsFirstSync(): boolean {
     return this.#firstSyncs.size > 0;
   }
 
-  /** Why a sync last failed, or undefined if no sync has failed. */
+  /** Why the latest sync has failed or was incomplete, or undefined if neither is the case. */
   get lastSyncFailure(): string | undefined {
-    return this.#lastSyncFailure;
+    return this.#syncFailure ?? this.#store.whyIncomplete;
   }
 
   /** Makes {@link awaitsFirstSync} true until `synced` resolves. */
   expectSync(synced: Promise<void>): void {
     this.#firstSyncs.add(synced);
+    for (const listener of this.#expectListeners) listener();
     void synced.then(() => {
       this.#firstSyncs.delete(synced);
       if (!this.awaitsFirstSync) for (const listener of this.#syncListeners) listener();
     });
+  }
+
+  /** Calls `listener` when a sync is expected, as when a store turns out to have lost records. */
+  onSyncExpected(listener: () => void): void {
+    this.#expectListeners.push(listener);
   }
 
   /** Calls `listener` when {@link awaitsFirstSync} becomes false. */
@@ -130,24 +140,26 @@ export class Records {
   }
 
   /**
-   * Syncs now, and then whenever the store needs it. Resolves after the first sync that succeeds,
+   * Syncs now, and then whenever the store needs it. Resolves after the first complete sync,
    * or after two seconds with a warning.
    */
   async start(logger: Logger, errors: ErrorLog): Promise<void> {
     const clock = this.#clock;
-    const synced = Promise.withResolvers<void>();
-    this.expectSync(synced.promise);
+    const synced = this.#beginWait();
 
     // Failed syncs are not logged, because the checks of limits report an unreachable store.
     const sync = (): Promise<void> =>
-      this.#store.sync().then(synced.resolve, (error: unknown) => {
-        errors.reportIfBug('records', error);
-        this.#lastSyncFailure = reasonOf(error);
-      });
+      this.#store.sync().then(
+        () => this.#synced(),
+        (error: unknown) => {
+          errors.reportIfBug('records', error);
+          this.#syncFailure = reasonOf(error);
+        },
+      );
 
     const syncIfNeeded = (): void => {
       // A store whose records equal the replica asks for no sync, so the first one is retried here.
-      const isRetry = this.#lastSyncFailure !== undefined && this.awaitsFirstSync;
+      const isRetry = this.#syncFailure !== undefined && this.awaitsFirstSync;
       if (isRetry || this.#store.needsSync?.() !== false) void sync();
     };
 
@@ -158,10 +170,28 @@ export class Records {
     ];
     void sync();
 
-    const late = (): Error => new Error(this.#lastSyncFailure ?? 'no reply');
-    await withDeadline(clock, START_WAIT_MS, synced.promise, late).catch((error: unknown) =>
+    const late = (): Error => new Error(this.lastSyncFailure ?? 'no reply');
+    await withDeadline(clock, START_WAIT_MS, synced, late).catch((error: unknown) =>
       logger.warn({ reason: reasonOf(error), hint: NOT_RECEIVED_HINT }, NOT_RECEIVED),
     );
+  }
+
+  #beginWait(): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#endWait = resolve;
+    this.expectSync(promise);
+    return promise;
+  }
+
+  /** Makes {@link awaitsFirstSync} follow what the store knows after a successful sync. */
+  #synced(): void {
+    this.#syncFailure = undefined;
+    if (this.#store.whyIncomplete === undefined) {
+      this.#endWait?.();
+      this.#endWait = undefined;
+    } else if (this.#endWait === undefined) {
+      void this.#beginWait();
+    }
   }
 
   /** Stops syncing. The records can still be read. */

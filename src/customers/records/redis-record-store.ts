@@ -11,6 +11,7 @@ import type { Heartbeat, QuestionCarrier } from '../../redis/heartbeat.ts';
 import type { ScriptRunner } from '../../redis/lua-script.ts';
 import type { RedisKeys } from '../../redis/redis-keys.ts';
 import { waitForReplica } from '../../redis/replica-wait.ts';
+import { FirstLoad } from './first-load.ts';
 import type { RecordVersion, StoredChange } from './record-format.ts';
 import { RecordRepair } from './record-repair.ts';
 import type { RecordReplica } from './record-replica.ts';
@@ -35,6 +36,7 @@ export interface RedisRecordStoreOptions {
 const REPAIR_WITHIN_INTERVALS = 5;
 /** The member of the sorted set of IDs whose score is the digest, as in `records.lua`. */
 const DIGEST_MEMBER = 'fingerprints';
+const BEING_RESTORED = 'Redis may have lost them, and other instances get time to write them back';
 const NEVER = Number.POSITIVE_INFINITY;
 
 /**
@@ -51,24 +53,40 @@ export class RedisRecordStore implements RecordStore {
   readonly #redis: RedisRecords;
   readonly #setbacks: RepairSetbacks;
   readonly #reads = new CoalescedRuns();
+  readonly #firstLoad: FirstLoad;
   /** The repair that is in progress, or that waits for the next sync after a failed call. */
   #repair: RecordRepair | undefined;
   /** From when on a sync starts or continues a repair, in monotonic milliseconds. */
   #repairNotBefore = NEVER;
   /** Whether the next repair follows a loss of records that this instance has. */
   #hasSeenLoss = false;
+  /** Whether this instance has started with records that are newer than all records in Redis. */
+  #hasNewerCopy = false;
+  #hasRead = false;
   /** How many records the fleet had repaired in Redis when a repair was last scheduled. */
   #repairedCount = 0;
 
   constructor(options: RedisRecordStoreOptions) {
     this.#options = options;
-    this.#redis = new RedisRecords({ ...options, onLoss: () => this.#restartAfterLoss() });
+    this.#firstLoad = new FirstLoad(options.clock);
+    this.#redis = new RedisRecords({
+      ...options,
+      onLoss: () => this.#restartAfterLoss(),
+      isRestoring: () => (this.#hasSeenLoss || this.#hasNewerCopy) && !this.#redis.digestsAgree,
+      onReply: (noticeMs, repairedCount) => this.#firstLoad.replied(noticeMs, repairedCount),
+    });
     this.replica = this.#redis.replica;
     this.#setbacks = new RepairSetbacks(options.clock);
+    // An instance that has records no longer takes Redis for a first install.
+    this.replica.onChange(() => this.#firstLoad.recordsArrived());
   }
 
   get isTooSmall(): boolean {
     return this.#setbacks.areFrequent;
+  }
+
+  get whyIncomplete(): string | undefined {
+    return this.#firstLoad.isWaiting ? BEING_RESTORED : undefined;
   }
 
   put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<readonly string[]> {
@@ -95,27 +113,54 @@ export class RedisRecordStore implements RecordStore {
 
   onOutdated(listener: () => void): void {
     const { heartbeat, keys } = this.#options;
-    const reads = [{ key: keys.records }, { key: keys.recordIds, member: DIGEST_MEMBER }];
+    const digestRead = { key: keys.recordIds, member: DIGEST_MEMBER };
+    const ofRecords = [{ key: keys.records }, digestRead];
+    // While Redis has no records, the set of IDs has a member only during the notice of a restore.
+    const ofIds = [{ key: keys.recordIds }, digestRead];
     const onValues = (values: readonly number[] | undefined): void => {
       // A Redis that refuses heartbeats, such as a replica, may still return records.
       if (values === undefined || !this.#isCurrent(values)) listener();
     };
-    heartbeat?.carry(() => ({ reads, onValues }));
+    heartbeat?.carry(() => ({ reads: this.#firstLoad.isEmpty ? ofIds : ofRecords, onValues }));
   }
 
   /** Compares the replica with the number of records in Redis, and with their digest. */
   #isCurrent([count, digest]: readonly number[]): boolean {
+    if (this.#firstLoad.isWaiting) return false;
+    if (this.#firstLoad.isEmpty) return count === 0;
+
     const areEvicted = count === 0 && this.replica.size > 0;
     return digest === this.replica.digest && !areEvicted;
   }
 
   /** A sync that starts or continues a repair resolves after the repair. Others do not wait. */
   async sync(): Promise<void> {
-    await this.catchUp();
+    const wasWaiting = this.#firstLoad.isWaiting;
+    await this.#readForSync();
 
     if (this.#redis.digestsAgree) this.#clearRepair();
     else this.#scheduleRepair();
-    if (this.#isRepairDue()) await this.#runRepair();
+
+    // The sync that ends the wait has to succeed, even if each repair fails.
+    const hasEndedWait = wasWaiting && !this.#firstLoad.isWaiting;
+    if (this.#isRepairDue() && !hasEndedWait) await this.#runRepair();
+  }
+
+  /** Reads the new records, and tells the {@link FirstLoad} how that has ended. */
+  async #readForSync(): Promise<void> {
+    try {
+      await this.catchUp();
+    } catch (error) {
+      this.#firstLoad.readFailed();
+      throw error;
+    }
+
+    const { digestsAgree, lastRead } = this.#redis;
+    const [newestVersion] = lastRead;
+    const { size, highestVersion } = this.replica;
+    if (!this.#hasRead) this.#hasNewerCopy = highestVersion > newestVersion;
+    this.#hasRead = true;
+    this.#firstLoad.read({ isRedisEmpty: newestVersion === 0, digestsAgree, size });
   }
 
   /**
@@ -169,6 +214,7 @@ export class RedisRecordStore implements RecordStore {
     this.#repair = undefined;
     this.#repairNotBefore = NEVER;
     this.#hasSeenLoss = false;
+    this.#hasNewerCopy = false;
   }
 
   #repairWithinMs(): number {

@@ -15,6 +15,10 @@ export interface RedisRecordsOptions {
   readonly keys: RedisKeys;
   /** Called if a reply shows that Redis has lost a record since the previous calls. */
   readonly onLoss: () => void;
+  /** Returns whether the next call tells new instances to wait for records of this instance. */
+  readonly isRestoring: () => boolean;
+  /** Called for each reply, with the milliseconds for which such a notice still applies, or 0. */
+  readonly onReply: (noticeMs: number, repairedCount: number) => void;
 }
 
 /** A place in the sorted set of records. Several records can have the same version. */
@@ -243,13 +247,14 @@ export class RedisRecords {
     const { replica } = this;
     const [canaryId, canaryVersion] = this.#canary;
     const head = [...cursor, direction, replica.highestVersion, canaryId, canaryVersion];
-    const args = [...head, ...writes.flat()];
+    const args = [...head, Number(this.#options.isRestoring()), ...writes.flat()];
     const reply = await this.#run(args);
-    const [digest, time, hasLost, writtenCount, repairedCount, newer, ...page] = reply;
+    const [digest, time, hasLost, writtenCount, repairedCount, noticeMs, newer, ...page] = reply;
 
     this.#redisDigest = Number(digest);
     this.#redisTime = Number(time);
     this.#repairedCount = Number(repairedCount);
+    this.#options.onReply(Number(noticeMs), this.#repairedCount);
     const places = Array.from(pagesOf(page, 2), parseCursor);
     const records = places.map(parseRecord);
     const mergedCount = replica.merge(records).length;
@@ -311,6 +316,7 @@ type ScriptReply = [
   hasLost: number | string,
   writtenCount: number | string,
   repairedCount: number | string,
+  noticeMs: number | string,
   conflicts: string[],
   ...membersAndScores: string[],
 ];

@@ -3,6 +3,7 @@
  * the records that pass, so tests can bound the work without measuring time.
  */
 import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { sleep, systemClock } from '../../../src/base/clock.ts';
 import { StoreError } from '../../../src/base/errors.ts';
@@ -13,7 +14,7 @@ import type { RecordVersion } from '../../../src/customers/records/record-format
 import { Records } from '../../../src/customers/records/records.ts';
 import { RedisRecordStore } from '../../../src/customers/records/redis-record-store.ts';
 import { RedisConnection } from '../../../src/redis/connections/redis-connection.ts';
-import type { ScriptRunner } from '../../../src/redis/lua-script.ts';
+import type { LuaScript, ScriptRunner } from '../../../src/redis/lua-script.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import { NO_CREDENTIALS, startRedis } from '../../support/servers/redis.ts';
@@ -33,6 +34,14 @@ const SNAPSHOT = LIVE.map((key) => `${key}:snapshot`);
 const COPY = `for i = 1, 2 do redis.call('ZUNIONSTORE', KEYS[i + 2], 1, KEYS[i]) end`;
 const STORED_ID = /^[cbeo]:\S+$/;
 const MEMBER = /^[cbeo]:\S+ /;
+
+/** Returns a script that takes the time of Redis, in milliseconds, from an additional argument. */
+function withGivenTime({ name, source: original }: LuaScript): LuaScript {
+  const time = '{ math.floor(given_ms / 1000), given_ms % 1000 * 1000 }';
+  const body = original.replace(`redis.call('TIME')`, time);
+  const source = `local given_ms = tonumber(table.remove(ARGV))\n${body}`;
+  return { name, source, sha: createHash('sha1').update(source).digest('hex') };
+}
 
 /** One call of the script. */
 export interface CountedCall {
@@ -99,7 +108,14 @@ export class SlowRedisFleet implements AsyncDisposable {
   }
 
   /** Starts an instance, and waits until it has loaded its records. */
-  async join({ skewMs = 0, saved = [] }: InstanceOptions = {}): Promise<Records> {
+  async join(options: InstanceOptions = {}): Promise<Records> {
+    const records = this.launch(options);
+    await this.runUntil('the instance has its records', () => !records.awaitsFirstSync);
+    return records;
+  }
+
+  /** Starts an instance, without letting time pass. */
+  launch({ skewMs = 0, saved = [] }: InstanceOptions = {}): Records {
     const { instances } = this;
     const clock = systemClockWith({
       now: () => this.clock.now() + skewMs,
@@ -125,7 +141,6 @@ export class SlowRedisFleet implements AsyncDisposable {
     const records = new Records(clock, store);
     instances.push(records);
     void records.start(silentLogger, errorLogOf(silentLogger));
-    await this.runUntil('the instance has its records', () => !records.awaitsFirstSync);
     return records;
   }
 
@@ -136,16 +151,18 @@ export class SlowRedisFleet implements AsyncDisposable {
       const isWritten = (arg: string | number, at: number): arg is string =>
         STORED_ID.test(String(arg)) && /^(\{|null$|$)/.test(String(args[at + 2]));
       const call = { instance, written: args.filter(isWritten), read: 0 };
+      const execute = () =>
+        this.#connection.run(withGivenTime(script), keys, [...args, Math.floor(this.clock.now())]);
       this.calls.push(call);
       if (this.isLate(call)) {
-        this.#lateCalls.push(() => this.#connection.run(script, keys, args));
+        this.#lateCalls.push(execute);
         await sleep(this.clock, TIMEOUT_MS);
         throw new StoreError('SLUICE_STORE_TIMEOUT', 'no reply');
       }
 
       this.mostInFlight = Math.max(this.mostInFlight, ++inFlight);
 
-      const executed = this.#connection.run(script, keys, args);
+      const executed = execute();
       this.#executing.add(executed);
       const reply = await executed.finally(() => this.#executing.delete(executed));
       await sleep(this.clock, CALL_MS);
@@ -166,7 +183,7 @@ export class SlowRedisFleet implements AsyncDisposable {
       assert(this.clock.monotonic() - start < MAX_WAIT_MS, `not in time: ${condition}`);
       this.clock.advance(STEP_MS);
       do {
-        await Promise.all(this.#executing);
+        await Promise.allSettled(this.#executing);
         await nextIteration();
       } while (this.#executing.size > 0);
     }
@@ -215,6 +232,11 @@ export class SlowRedisFleet implements AsyncDisposable {
 
   async loseAll(): Promise<void> {
     await this.#redis.cli('FLUSHALL');
+  }
+
+  /** Makes Redis refuse all writes that need memory. */
+  async fill(): Promise<void> {
+    await this.#redis.cli('CONFIG', 'SET', 'maxmemory', '1');
   }
 
   /** Removes a record from Redis, as if it had never arrived there. */

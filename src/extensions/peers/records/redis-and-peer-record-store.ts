@@ -28,6 +28,10 @@ export class RedisAndPeerRecordStore implements RecordStore {
     this.#peers = peers;
   }
 
+  get whyIncomplete(): string | undefined {
+    return this.#redis.whyIncomplete;
+  }
+
   put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<readonly string[]> {
     return this.#redis.put(changes, isAbandoned);
   }
