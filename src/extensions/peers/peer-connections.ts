@@ -29,6 +29,7 @@ export type OwnedMembership = Membership &
     | 'isIsolated'
     | 'arePingsUnanswered'
     | 'fleetSize'
+    | 'silentSeeds'
     | 'stop'
   >;
 

@@ -38,6 +38,9 @@ class FixedMembership implements OwnedMembership {
   get fleetSize(): number {
     return this.peers.length + 1;
   }
+  silentSeeds(): readonly string[] {
+    return [];
+  }
   receivedFrom(): void {}
   async verify(): Promise<void> {}
   start(): void {}

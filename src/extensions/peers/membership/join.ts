@@ -105,6 +105,18 @@ export class Join {
     return this.#undecided.size;
   }
 
+  /**
+   * Returns the seeds that have neither responded nor refused, even if they are forgotten as
+   * members. A seed that has been a running member is left out, because its state says more.
+   */
+  silentSeeds(): string[] {
+    const isSilent = ({ name, isSelf, isTried, silentSince }: Seed): boolean => {
+      if (isSelf || (this.#options.list.get(name)?.incarnation ?? 0) > 0) return false;
+      return !isTried || silentSince !== undefined;
+    };
+    return [...this.#seeds.values()].filter(isSilent).map(({ name }) => name);
+  }
+
   /** @param addresses all that discovery lists now */
   discovered(addresses: readonly string[]): void {
     const listed = new Set(addresses.slice(0, MAX_MEMBERS));

@@ -175,6 +175,11 @@ export class Swim implements Membership {
     return this.#failureDetector.arePingsUnanswered;
   }
 
+  /** See {@link Join.silentSeeds}. */
+  silentSeeds(): readonly string[] {
+    return this.#join.silentSeeds();
+  }
+
   /** Starts the protocol. The channel must be able to send. */
   start(): void {
     const { clock, random } = this.#options;

@@ -5,7 +5,15 @@ import { withDeadline } from '../../../base/clock.ts';
 import { CoalescedRuns } from '../../../base/coalesced-runs.ts';
 import { PeerError, WireError } from '../../../base/errors.ts';
 import { hash } from '../../../base/hash.ts';
-import { array, boolean, parseJson, safeInteger, text, tuple } from '../../../base/json-readers.ts';
+import {
+  array,
+  boolean,
+  object,
+  parseJson,
+  safeInteger,
+  text,
+  tuple,
+} from '../../../base/json-readers.ts';
 import type { Random } from '../../../base/random.ts';
 import type { RecordVersion, StoredChange } from '../../../customers/records/record-format.ts';
 import { isRecordVersion } from '../../../customers/records/record-format.ts';
@@ -19,6 +27,8 @@ export interface PeerRecordStoreOptions {
   readonly random: Random;
   readonly channel: Channel;
   readonly membership: Membership;
+  /** Returns the addresses that discovery lists, and that have neither responded nor refused. */
+  readonly silentSeeds?: () => readonly string[];
   /** It is set if this instance keeps its records in Redis. */
   readonly redis?: {
     /** The replica of the Redis store, which this store then shares. */
@@ -37,6 +47,15 @@ interface SyncRequest {
   readonly after: string;
   /** Whether the sender keeps its records in Redis. */
   readonly hasRedis: boolean;
+  /** Whether the sender has yet to load the records. Older versions do not send this field. */
+  readonly isLoading: boolean;
+}
+
+/** A page of the records of a peer. */
+interface SyncResponse {
+  readonly page: readonly RecordVersion[];
+  /** Whether the peer has yet to load the records. It tells only a sender that is loading, too. */
+  readonly isLoading: boolean;
 }
 
 /** A page of this many records is far below the maximum size of a response. */
@@ -47,11 +66,16 @@ const OLDEST_PEERS = 3;
 const COPY_WAIT_MS = 1_000;
 
 const readVersions = array(readVersion);
-const readRequest = tuple(readVersions, safeInteger, text, boolean);
+const readRequest = tuple(readVersions, safeInteger, text, boolean, (json) => json === true);
+const readLoadingResponse = object({ partial: readVersions });
 
 /**
  * Sends each change to all peers, without waiting for them. A peer that misses a change gets it
  * later, because each sync fetches the records of a random peer.
+ *
+ * A new instance has loaded the records once it has fetched them from a peer that had loaded them.
+ * If no peer has, as in a first install, it needs the records of all peers, and no listed peer may
+ * be silent. Otherwise, two new instances that only reach each other would know no customer.
  */
 export class PeerRecordStore implements RecordStore {
   readonly replica: RecordReplica;
@@ -62,6 +86,9 @@ export class PeerRecordStore implements RecordStore {
   #transfer: Promise<void> | undefined;
   /** The requests that are sending changes to peers. They never reject. */
   readonly #sends = new Set<Promise<unknown>>();
+  #isLoaded = false;
+  /** Until the records are loaded: the peers that are being asked, or have answered, by address. */
+  readonly #asked = new Map<string, 'pending' | 'answered'>();
 
   constructor(options: PeerRecordStoreOptions) {
     this.#options = options;
@@ -71,7 +98,7 @@ export class PeerRecordStore implements RecordStore {
       request: (from, payload) => {
         const request = decodeRequest(payload);
         if (!request.hasRedis) options.redis?.onPeerWithout(from);
-        return encodeJson(this.#respond(request));
+        return encodeResponse(this.#respond(request));
       },
     });
   }
@@ -79,6 +106,14 @@ export class PeerRecordStore implements RecordStore {
   /** Whether this instance knows a peer to fetch records from. */
   get hasPeers(): boolean {
     return this.#options.membership.peers.length > 0;
+  }
+
+  get whyIncomplete(): string | undefined {
+    if (this.#isLoaded) return undefined;
+
+    const [first, ...others] = this.#awaitedPeers();
+    if (first === undefined) return 'the first sync is in progress';
+    return `no response from ${first}${others.length > 0 ? ` and ${others.length} more` : ''}`;
   }
 
   async put(changes: readonly StoredChange[]): Promise<readonly string[]> {
@@ -105,6 +140,49 @@ export class PeerRecordStore implements RecordStore {
   }
 
   async sync(): Promise<void> {
+    if (!this.#isLoaded) await this.#load();
+    else await this.#syncWithRandomPeer();
+  }
+
+  /** Asks each peer once, until one has had all records. A later sync passes a peer that hangs. */
+  async #load(): Promise<void> {
+    for (const peer of this.#oldestFirst()) {
+      // During a transfer, any other peer would only send the same records again.
+      await this.#transfer?.catch(() => {});
+      if (this.#isLoaded) break;
+      if (this.#asked.has(peer.address)) continue;
+
+      this.#asked.set(peer.address, 'pending');
+      try {
+        await this.#fetch(peer).catch(ignoreStoppedPeer);
+        this.#asked.set(peer.address, 'answered');
+      } catch (error) {
+        this.#asked.delete(peer.address);
+        if (!(error instanceof PeerError)) throw error;
+      }
+    }
+
+    this.#isLoaded ||= this.#awaitedPeers().length === 0;
+    // A peer that has answered may have loaded the records since then.
+    if (!this.#isLoaded) await this.#syncWithRandomPeer();
+  }
+
+  /** Returns the addresses of the peers that may have records which this instance lacks. */
+  #awaitedPeers(): string[] {
+    const { membership, silentSeeds } = this.#options;
+    const running = membership.all.filter(({ state }) => state !== 'gone');
+    const addresses = new Set([
+      ...running.map(({ address }) => address),
+      ...(silentSeeds?.() ?? []),
+    ]);
+    return [...addresses].filter((address) => this.#asked.get(address) !== 'answered');
+  }
+
+  #oldestFirst(): Peer[] {
+    return this.#options.membership.peers.toSorted((a, b) => a.incarnation - b.incarnation);
+  }
+
+  async #syncWithRandomPeer(): Promise<void> {
     const { membership, random } = this.#options;
     const peer = membership.peers[random.below(membership.peers.length)];
     // During a transfer, any other peer would only send the same records again.
@@ -115,7 +193,7 @@ export class PeerRecordStore implements RecordStore {
   async catchUp(): Promise<void> {
     // Each peer whose records differ sends all of them. One peer is therefore asked first, after
     // which most of the others have nothing to send.
-    await this.sync().catch(ignoreStoppedPeer);
+    await this.#syncWithRandomPeer().catch(ignoreStoppedPeer);
 
     const { peers } = this.#options.membership;
     await Promise.all(peers.map((peer) => this.#fetch(peer).catch(ignoreStoppedPeer)));
@@ -126,9 +204,7 @@ export class PeerRecordStore implements RecordStore {
    * replaced yet. Resolves with whether there are such peers and all of them have responded.
    */
   async fetchFromOldest(): Promise<boolean> {
-    const oldest = this.#options.membership.peers
-      .toSorted((a, b) => a.incarnation - b.incarnation)
-      .slice(0, OLDEST_PEERS);
+    const oldest = this.#oldestFirst().slice(0, OLDEST_PEERS);
 
     let isComplete = oldest.length > 0;
     for (const peer of oldest) {
@@ -150,14 +226,15 @@ export class PeerRecordStore implements RecordStore {
    */
   #fetch(peer: Peer): Promise<void> {
     return this.#fetches.request(peer.address, async () => {
-      const firstPage = await this.#exchange(peer, [], '');
-      if (firstPage.length < RECORDS_PER_RESPONSE) return;
-
-      while (this.#transfer !== undefined) await this.#transfer.catch(() => {});
-      this.#transfer = this.#fetchAfter(firstPage, peer).finally(() => {
-        this.#transfer = undefined;
-      });
-      await this.#transfer;
+      const { page, isLoading } = await this.#exchange(peer, [], '');
+      if (page.length === RECORDS_PER_RESPONSE) {
+        while (this.#transfer !== undefined) await this.#transfer.catch(() => {});
+        this.#transfer = this.#fetchAfter(page, peer).finally(() => {
+          this.#transfer = undefined;
+        });
+        await this.#transfer;
+      }
+      this.#isLoaded ||= !isLoading;
     });
   }
 
@@ -166,31 +243,32 @@ export class PeerRecordStore implements RecordStore {
     let page = firstPage;
     while (page.length === RECORDS_PER_RESPONSE) {
       const [after = ''] = page.at(-1) ?? [];
-      page = await this.#exchange(peer, [], after);
+      ({ page } = await this.#exchange(peer, [], after));
     }
   }
 
-  /** Sends changes to a peer. Merges the page of records in its response, and returns the page. */
+  /** Sends changes to a peer. Merges the page of records in its response. */
   async #exchange(
     { address }: Peer,
     changes: readonly RecordVersion[],
     after: string,
-  ): Promise<readonly RecordVersion[]> {
+  ): Promise<SyncResponse> {
     const { digest } = this.replica;
     const hasRedis = this.#options.redis !== undefined;
-    const request = encodeRequest({ changes, digest, after, hasRedis });
-    const response = await this.#options.channel.request(address, request);
+    const request = encodeRequest({ changes, digest, after, hasRedis, isLoading: !this.#isLoaded });
+    const response = decodeResponse(await this.#options.channel.request(address, request));
 
-    const page = readVersions(parseJson(response));
-    this.replica.merge(page);
-    return page;
+    this.replica.merge(response.page);
+    return response;
   }
 
-  #respond({ changes, digest, after }: SyncRequest): readonly RecordVersion[] {
+  #respond(request: SyncRequest): SyncResponse {
+    const { changes, digest, after } = request;
     this.replica.merge(changes);
 
-    if (digest === this.replica.digest) return [];
-    return this.replica.versions(after).take(RECORDS_PER_RESPONSE).toArray();
+    const isLoading = request.isLoading && !this.#isLoaded;
+    if (digest === this.replica.digest) return { page: [], isLoading };
+    return { page: this.replica.versions(after).take(RECORDS_PER_RESPONSE).toArray(), isLoading };
   }
 }
 
@@ -199,14 +277,25 @@ function ignoreStoppedPeer(error: unknown): void {
   if (!(error instanceof PeerError && error.refused)) throw error;
 }
 
-function encodeRequest({ changes, digest, after, hasRedis }: SyncRequest): Buffer {
-  return encodeJson([changes, digest, after, hasRedis]);
+function encodeRequest({ changes, digest, after, hasRedis, isLoading }: SyncRequest): Buffer {
+  return encodeJson([changes, digest, after, hasRedis, isLoading]);
 }
 
 /** @throws WireError if the request is malformed */
 function decodeRequest(payload: Uint8Array): SyncRequest {
-  const [changes, digest, after, hasRedis] = readRequest(parseJson(payload));
-  return { changes, digest, after, hasRedis };
+  const [changes, digest, after, hasRedis, isLoading] = readRequest(parseJson(payload));
+  return { changes, digest, after, hasRedis, isLoading };
+}
+
+function encodeResponse({ page, isLoading }: SyncResponse): Buffer {
+  return encodeJson(isLoading ? { partial: page } : page);
+}
+
+/** @throws WireError if the response is malformed */
+function decodeResponse(payload: Uint8Array): SyncResponse {
+  const json = parseJson(payload);
+  if (Array.isArray(json)) return { page: readVersions(json), isLoading: false };
+  return { page: readLoadingResponse(json).partial, isLoading: true };
 }
 
 function readVersion(json: unknown): RecordVersion {

@@ -32,6 +32,18 @@ it('instances with different seeds find each other', async () => {
   assert.ok(fleet.agrees());
 });
 
+it('a seed is silent until it responds or refuses, even after it is forgotten', async () => {
+  const { fleet, a, b, c } = threeMachines({ forgetAfterMs: 10_000 });
+  b.start([]);
+  fleet.reaches = (from, to) => from !== b.address && to !== b.address;
+  a.start([a.address, b.address, c.address]);
+  await fleet.run(60_000);
+  assert.deepEqual(a.swim?.silentSeeds(), [b.address]);
+
+  fleet.reaches = () => true;
+  await fleet.until('it responds', () => a.swim?.silentSeeds().length === 0, 15_000);
+});
+
 it('40 instances, each with its predecessor as the only seed, form one cluster', async () => {
   const fleet = new VirtualFleet({ seed: 12, loss: 0.05 });
   const instances = fleet.machines(40);
