@@ -5,14 +5,24 @@ import type { Logger } from '../base/logger.ts';
 import type { Config } from '../config/config.ts';
 import type { DataPlane } from './data-plane.ts';
 
+/** The `startupTimeout` of a configuration without this setting. */
+const DEFAULT_TIMEOUT_MS = 30_000;
+
+const ENDLESS_WAIT_HINT =
+  'check the address and the credentials of Redis; to serve without the customers and blocks, ' +
+  'set startupTimeout and reload';
+
 /**
  * The wait between the start of an instance and its readiness. The instance already serves
- * requests, so the wait only protects the traffic that follows `/readyz`. It has two independent
+ * requests, so the wait only protects the traffic that follows `/readyz`. It has three independent
  * conditions:
  *
  * - Without its records or the keys of a JWT issuer, an instance admits blocked clients and forged
  *   tokens. It waits for this data for at most `startupTimeout`, so that a fleet can still start
  *   during an outage. Envoy's `initial_fetch_timeout` is the model.
+ * - With `customers`, a rollout with a wrong address of Redis must not replace the instances that
+ *   know the plans and blocks. Unless `startupTimeout` is set, or `data` has a copy of the records,
+ *   the instance waits for Redis without a timeout.
  * - Without any customers, a route with `requireCustomer` refuses every request. The instance waits
  *   for them without a timeout.
  *
@@ -36,7 +46,7 @@ export class StartupWait {
     this.#clock = clock;
     this.#logger = logger;
     this.#startedAt = clock.monotonic();
-    this.#hasTimeLeft = config.startupTimeoutMs > 0 && !mustBeReadyForProxy(config);
+    this.#hasTimeLeft = timeoutOf(config) > 0 && !mustBeReadyForProxy(config);
 
     const reasons = this.#findReasons();
     this.#isWaiting = reasons.length > 0;
@@ -56,7 +66,7 @@ export class StartupWait {
   /** Ends the wait if it has no reason left. Call this after a reload, which can shorten it. */
   update(): void {
     if (!this.#isWaiting) return;
-    if (this.#hasTimeLeft) this.#checkTimeout();
+    this.#checkTimeout();
     if (this.#findReasons().length > 0) return;
 
     this.stop();
@@ -72,22 +82,27 @@ export class StartupWait {
   /** Sets the timer to the rest of the active `startupTimeout`, or warns that it has passed. */
   #checkTimeout(): void {
     this.#timer?.cancel();
-    const waitedMs = this.#clock.monotonic() - this.#startedAt;
-    const remainingMs = this.#dataPlane.config.startupTimeoutMs - waitedMs;
-    if (remainingMs > 0) {
+    const { config } = this.#dataPlane;
+    const remainingMs = timeoutOf(config) - (this.#clock.monotonic() - this.#startedAt);
+    const hadTimeLeft = this.#hasTimeLeft;
+    this.#hasTimeLeft = remainingMs > 0 && !mustBeReadyForProxy(config);
+    if (this.#hasTimeLeft) {
       this.#timer = this.#clock.after(Math.ceil(remainingMs), () => this.update());
       return;
     }
 
-    this.#hasTimeLeft = false;
-    const missing = this.#missingData();
-    if (missing.length > 0) {
-      this.#logger.warn({ reason: missing.join('; ') }, 'startupTimeout exceeded');
+    const reason = this.#missingData().join('; ');
+    if (!hadTimeLeft || reason === '') return;
+    if (this.#mustWaitForRedis()) {
+      this.#logger.warn({ reason, hint: ENDLESS_WAIT_HINT }, 'still not ready');
+    } else {
+      this.#logger.warn({ reason }, 'startupTimeout exceeded');
     }
   }
 
   #findReasons(): string[] {
     const reasons = this.#hasTimeLeft ? this.#missingData() : [];
+    if (!this.#hasTimeLeft && this.#mustWaitForRedis()) reasons.push(this.#missingRecords());
     if (this.#mustWaitForCustomers()) {
       const source = sourceOfRecords(this.#dataPlane.config);
       reasons.push(
@@ -102,18 +117,26 @@ export class StartupWait {
    * count, because it lacks the blocks that were added while the instance was stopped.
    */
   #missingData(): string[] {
-    const { config, limiter } = this.#dataPlane;
-    const { records, tokens } = limiter;
-    const missing: string[] = [];
-    if (records.awaitsFirstSync) {
-      const source = sourceOfRecords(config);
-      const cause = records.lastSyncFailure ?? 'the first sync is in progress';
-      missing.push(`the customers and blocks have not been loaded from ${source} yet (${cause})`);
-    }
+    const { records, tokens } = this.#dataPlane.limiter;
+    const missing = records.awaitsFirstSync ? [this.#missingRecords()] : [];
     for (const { issuer, reason } of tokens?.issuersWithoutKeys() ?? []) {
       missing.push(`the keys of ${issuer} have not been loaded yet (${reason})`);
     }
     return missing;
+  }
+
+  #missingRecords(): string {
+    const { config, limiter } = this.#dataPlane;
+    const source = sourceOfRecords(config);
+    const cause = limiter.records.lastSyncFailure ?? 'the first sync is in progress';
+    return `the customers and blocks have not been loaded from ${source} yet (${cause})`;
+  }
+
+  /** Returns whether the instance knows nothing of its customers, and has no timeout for that. */
+  #mustWaitForRedis(): boolean {
+    const { config, limiter } = this.#dataPlane;
+    if (config.startupTimeoutMs !== undefined || isAskedByProxy(config)) return false;
+    return config.customers !== undefined && config.redis !== undefined && limiter.lacksRecords;
   }
 
   /**
@@ -122,8 +145,7 @@ export class StartupWait {
    */
   #mustWaitForCustomers(): boolean {
     const { config, limiter } = this.#dataPlane;
-    // This wait has no timeout, so even a rate limit service that also has routes is exempt.
-    if (config.forwardAuth !== undefined || config.rateLimitService !== undefined) return false;
+    if (isAskedByProxy(config)) return false;
     return limiter.lacksCustomers && config.routes.some((route) => route.requireCustomer);
   }
 }
@@ -134,6 +156,15 @@ export class StartupWait {
  */
 function mustBeReadyForProxy({ forwardAuth, rateLimitService, routes }: Config): boolean {
   return forwardAuth !== undefined || (rateLimitService !== undefined && routes.length === 0);
+}
+
+/** Even a rate limit service that also has routes is exempt from the waits without a timeout. */
+function isAskedByProxy({ forwardAuth, rateLimitService }: Config): boolean {
+  return forwardAuth !== undefined || rateLimitService !== undefined;
+}
+
+function timeoutOf({ startupTimeoutMs }: Config): number {
+  return startupTimeoutMs ?? DEFAULT_TIMEOUT_MS;
 }
 
 function sourceOfRecords({ redis }: Config): string {

@@ -42,7 +42,7 @@ test('the smallest file gets the defaults of the schema, in the units of the cod
   assert.equal(maxConnectionsPerClient, 2_500, 'a quarter of maxConnections');
   assert.deepEqual(
     [config.startupTimeoutMs, config.shutdownDelayMs, config.trustedProxies, config.redis],
-    [30_000, 0, [], undefined],
+    [undefined, 0, [], undefined],
   );
   const upstream = config.upstreams.get('api');
   assert.deepEqual(upstream, {

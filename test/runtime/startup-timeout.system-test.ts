@@ -1,8 +1,11 @@
 /** A new instance is not ready until it has its records and JWT keys, or `startupTimeout` passes. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import {
@@ -17,6 +20,7 @@ import { startRedis } from '../support/servers/redis.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
+import { systemClockWith } from '../support/time/system-clock-with.ts';
 
 type Instance = Pick<RunningApp, 'port' | 'adminPort' | 'stdout'>;
 
@@ -50,7 +54,7 @@ async function putRecord({ adminPort }: Instance, path: string): Promise<void> {
   });
 }
 
-async function reloadTimeout(app: RunningApp, startupTimeout: string): Promise<void> {
+async function reloadTimeout(app: RunningApp, startupTimeout: string | undefined): Promise<void> {
   const config: object = JSON.parse(readFileSync(app.configFile, 'utf8'));
   writeFileSync(app.configFile, JSON.stringify({ ...config, startupTimeout }));
   const reply = await request({ port: app.adminPort, method: 'POST', path: '/v1/reload' });
@@ -180,6 +184,93 @@ describe('an instance that starts without its records', { concurrency: true }, (
     await using app = await startInProcess(config);
     assert.match(await reasonsOf(app), NO_RECORDS);
   });
+});
+
+describe('30 seconds after a start without startupTimeout', { concurrency: true }, () => {
+  const UNSET = { ...IN_OUTAGE, startupTimeout: undefined };
+
+  /** Starts an instance, and moves its clock ahead. A changed timeout makes it look at the clock. */
+  async function startAndWait(config: object): Promise<RunningApp> {
+    let aheadMs = 0;
+    const clock = systemClockWith({ monotonic: () => systemClock.monotonic() + aheadMs });
+    const app = await startInProcess(config, clock);
+    assert.equal(await probe(app), 503);
+    await reloadTimeout(app, '1h');
+    aheadMs = 30_000;
+    await reloadTimeout(app, undefined);
+    return app;
+  }
+
+  it('an instance with customers waits for Redis, until a reload sets a timeout', async () => {
+    await using app = await startAndWait(UNSET);
+    assert.match(await reasonsOf(app), NO_RECORDS);
+    assert.match(app.stdout(), /set startupTimeout and reload.*"msg":"still not ready"/);
+    assert.deepEqual(timeoutWarnings(app), []);
+
+    await reloadTimeout(app, '1h');
+    assert.equal(await probe(app), 503);
+    await reloadTimeout(app, '30s');
+    assert.equal(await probe(app), 200);
+  });
+
+  it('an instance without customers is ready', async () => {
+    await using app = await startAndWait({ ...UNSET, customers: undefined });
+    assert.equal(await probe(app), 200);
+  });
+
+  it('an instance that is also the rate limit service is ready', async () => {
+    await using app = await startAndWait({ ...UNSET, rateLimitService: await rateLimitService() });
+    assert.equal(await probe(app), 200);
+  });
+
+  it('an instance that only lacks the keys of an issuer is ready', async () => {
+    await using redis = await startRedis();
+    await using issuer = await startIssuer();
+    issuer.works = false;
+    const config = { ...UNSET, jwt: issuer.jwt, redis: { url: redis.url, timeout: PATIENCE } };
+    await using app = await startAndWait(config);
+    await becomesReady(app);
+  });
+
+  for (const hasRecords of [true, false]) {
+    it(`a copy in data counts only if it has records: ${hasRecords}`, async () => {
+      await using redis = await startRedis();
+      const listen = `127.0.0.1:${await freePort()}`;
+      const config = { ...UNSET, listen, data: temporaryFolder('data') };
+      {
+        const inRedis = { ...config, redis: { url: redis.url, timeout: PATIENCE } };
+        await using first = await startInProcess(inRedis);
+        if (hasRecords) await putRecord(first, '/v1/blocked/header:x-api-key=leaked');
+      }
+
+      await using app = await startAndWait(config);
+      assert.equal(await probe(app), hasRecords ? 200 : 503);
+    });
+  }
+
+  for (const requireCustomer of [false, true]) {
+    it(`a silent peer is awaited only with requireCustomer: ${requireCustomer}`, async (t) => {
+      const silent = createServer((socket) => socket.on('error', () => {}).resume());
+      const port = await freePort();
+      await once(silent.listen(port, '127.0.0.1'), 'listening');
+      t.after(() => silent.close());
+      const listen = `127.0.0.1:${await freePort()}`;
+      const discovery = { hosts: [listen, `127.0.0.1:${port}`] };
+
+      await using app = await startAndWait({
+        customers: CONFIG.customers,
+        routes: [{ respond: {}, requireCustomer }],
+        peers: { listen, discovery, secret: 'x'.repeat(32) },
+      });
+      assert.equal(await probe(app), requireCustomer ? 503 : 200);
+      assert.equal(await statusOfKey(app, 'paying'), requireCustomer ? 503 : 200);
+      assert.match(timeoutWarnings(app).join(), new RegExp(`no response from 127.0.0.1:${port}`));
+
+      // A refused connection shows that no instance runs there.
+      silent.close();
+      await becomesReady(app);
+    });
+  }
 });
 
 describe('an instance that starts without the keys of an issuer', { concurrency: true }, () => {

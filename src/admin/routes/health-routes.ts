@@ -40,7 +40,8 @@ export function healthRoutes(app: AdminApp, deps: AdminDeps): void {
         description:
           'An instance is not ready while it starts or drains. A new instance waits up to ' +
           '`startupTimeout` for its customers, blocks and the keys of JWT issuers. If a route ' +
-          'has `requireCustomer`, the wait for the customers has no timeout. Only a caller ' +
+          'has `requireCustomer`, or if `customers` and `redis` are set and `startupTimeout` is ' +
+          'not, the wait for the customers has no timeout. Only a caller ' +
           'with the scope `read` learns what the instance waits for.',
         response: {
           200: Type.Object(
