@@ -1,4 +1,4 @@
--- Tells new instances that Redis lacks records which another instance is going to write back.
+-- Warns new instances that Redis lacks records which another instance is going to write back.
 -- The notice is a member of the sorted set of IDs, and its score is the time at which it ends.
 
 local NOTICE_MEMBER = 'restoring'
@@ -20,7 +20,7 @@ local function remaining_of_notice(ends_at, now)
   return ends_at - now
 end
 
--- A full Redis refuses the notice. It also refuses the records, so nobody should wait for them.
+-- A full Redis refuses the notice. It also refuses the records, so no instance should wait.
 local function write_notice(ids_key, ends_at)
   redis.pcall('ZADD', ids_key, ends_at, NOTICE_MEMBER)
 end

@@ -5,7 +5,7 @@
  * begin their repair, and write the records back with their old versions, so most of them arrive
  * behind the page that the new instance has read last. An instance that has seen the loss therefore
  * keeps a notice in Redis until its repair ends (`lua/include/restore_notice.lua`). The notice
- * expires by itself, so nobody waits for an instance that has died.
+ * expires by itself, so the wait ends if the repairing instance dies.
  *
  * An empty Redis without a notice looks like a first install, which must not wait. The instance
  * then counts as loaded, but takes that back if a notice appears before its first record.
@@ -23,7 +23,7 @@ const STALLED_MS = 30_000;
 /**
  * - `unread`: No read has reached the newest record yet.
  * - `waiting`: Records may still return, or have returned behind the pages that were read.
- * - `empty`: There are no records, and no instance has announced any.
+ * - `empty`: Redis has no records, and no instance has announced any.
  * - `loaded`: The instance has had all records. This state is final.
  */
 type State = 'unread' | 'waiting' | 'empty' | 'loaded';

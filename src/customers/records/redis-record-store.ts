@@ -146,7 +146,7 @@ export class RedisRecordStore implements RecordStore {
     if (this.#isRepairDue() && !hasEndedWait) await this.#runRepair();
   }
 
-  /** Reads the new records, and tells the {@link FirstLoad} how that has ended. */
+  /** Reads the new records, and reports the result to the {@link FirstLoad}. */
   async #readForSync(): Promise<void> {
     try {
       await this.catchUp();

@@ -15,7 +15,7 @@ export interface RedisRecordsOptions {
   readonly keys: RedisKeys;
   /** Called if a reply shows that Redis has lost a record since the previous calls. */
   readonly onLoss: () => void;
-  /** Returns whether the next call tells new instances to wait for records of this instance. */
+  /** Returns whether the next call asks new instances to wait for records of this instance. */
   readonly isRestoring: () => boolean;
   /** Called for each reply, with the milliseconds for which such a notice still applies, or 0. */
   readonly onReply: (noticeMs: number, repairedCount: number) => void;

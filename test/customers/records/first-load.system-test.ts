@@ -105,7 +105,7 @@ describe('a new instance does not wait', () => {
     assert.ok((await untilLoaded(fleet, fleet.launch())) < 2 * CALL_MS);
   });
 
-  it('for ever if the repairing instance dies', async () => {
+  it('indefinitely if the repairing instance dies', async () => {
     await using fleet = await SlowRedisFleet.start(CUSTOMERS);
     await fleet.join();
     await fleet.loseAll();
@@ -118,7 +118,7 @@ describe('a new instance does not wait', () => {
     assert.ok(fresh.size < CUSTOMERS);
   });
 
-  it('for ever if Redis is too small for the records of any instance', async () => {
+  it('indefinitely if Redis is too small for the records of any instance', async () => {
     await using fleet = await SlowRedisFleet.start(CUSTOMERS);
     await fleet.join();
     await fleet.loseAll();

@@ -54,7 +54,7 @@ interface SyncRequest {
 /** A page of the records of a peer. */
 interface SyncResponse {
   readonly page: readonly RecordVersion[];
-  /** Whether the peer has yet to load the records. It tells only a sender that is loading, too. */
+  /** Whether the peer has yet to load the records. Only a sender that is loading learns this. */
   readonly isLoading: boolean;
 }
 
