@@ -13,7 +13,7 @@ ARGV[3]  'newer' to read the page after the cursor, or 'older' for the page that
 ARGV[4]  the highest version that the instance has seen. Redis may have lost that version.
 ARGV[5]  the ID of the canary, a record that Redis has stored earlier, or an empty string
 ARGV[6]  the version of the canary, or 0
-ARGV[7]  1 if the instance has records to write back after a loss, or else 0
+ARGV[7]  the number of records of the instance if it is repairing a loss, or else 0
 then for each record to write:
          its ID
          its version, or ASSIGN_VERSION for a new record
@@ -60,7 +60,7 @@ local direction = ARGV[3]
 local seen_version = math.max(tonumber(ARGV[4]), cursor_version)
 local canary_id = ARGV[5]
 local canary_version = tonumber(ARGV[6])
-local is_restoring = ARGV[7] == '1'
+local expected_count = tonumber(ARGV[7])
 
 local digest = 0
 
@@ -278,7 +278,9 @@ end
 
 local now = server_time()
 local notice_ms = remaining_of_notice(notice_ends_at, now)
-if has_lost or is_restoring then
+-- An instance may still be repairing long after another instance has written everything back.
+local lacks_records = expected_count > 0 and redis.call('ZCARD', records_key) < expected_count
+if has_lost or lacks_records then
   notice_ms = NOTICE_MS
   write_notice(ids_key, now + notice_ms)
 elseif has_deleted_ids and notice_ms > 0 then

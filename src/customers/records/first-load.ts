@@ -4,7 +4,7 @@
  * Reading to the end is not enough. After a loss, the other instances take up to five seconds to
  * begin their repair, and write the records back with their old versions, so most of them arrive
  * behind the page that the new instance has read last. An instance that has seen the loss therefore
- * keeps a notice in Redis until its repair ends (`lua/include/restore_notice.lua`). The notice
+ * keeps a notice in Redis while records are missing (`lua/include/restore_notice.lua`). The notice
  * expires by itself, so the wait ends if the repairing instance dies.
  *
  * An empty Redis without a notice looks like a first install, which must not wait. The instance

@@ -247,7 +247,8 @@ export class RedisRecords {
     const { replica } = this;
     const [canaryId, canaryVersion] = this.#canary;
     const head = [...cursor, direction, replica.highestVersion, canaryId, canaryVersion];
-    const args = [...head, Number(this.#options.isRestoring()), ...writes.flat()];
+    const expectedCount = this.#options.isRestoring() ? replica.size : 0;
+    const args = [...head, expectedCount, ...writes.flat()];
     const reply = await this.#run(args);
     const [digest, time, hasLost, writtenCount, repairedCount, noticeMs, newer, ...page] = reply;
 

@@ -105,6 +105,20 @@ describe('a new instance does not wait', () => {
     assert.ok((await untilLoaded(fleet, fleet.launch())) < 2 * CALL_MS);
   });
 
+  it('for a slow instance after another one has written everything back', async () => {
+    await using fleet = await SlowRedisFleet.start(CUSTOMERS);
+    const [fast, slow] = [await fleet.join(), await fleet.join()];
+    fleet.isLate = ({ instance }) => instance === 1;
+    await fleet.finish(fast.put([{ kind: 'block', client: 'missed', value: {} }]));
+    await fleet.loseAll();
+    await fleet.finish(fast.put([{ kind: 'block', client: 'newer', value: {} }]));
+
+    // Its repair gets nowhere, so its digest keeps differing.
+    fleet.isLate = ({ instance, written }) => instance === 1 && written.length > 0;
+    await untilLossIsSeen(fleet, slow);
+    assert.equal((await fleet.join()).size, CUSTOMERS + 2);
+  });
+
   it('indefinitely if the repairing instance dies', async () => {
     await using fleet = await SlowRedisFleet.start(CUSTOMERS);
     await fleet.join();
