@@ -11,7 +11,9 @@ import { ENDLESS_MS } from '../../support/time/endless-window.ts';
 
 const TAG = '{moving}';
 const RECORD_KEYS = ['ids', 'records'].map(inSlot);
-const USAGE_KEYS = ['processes', 'losses', 'since', 'server', 'suspected-loss', 'unaccounted'].map(inSlot);
+const USAGE_KEYS = ['processes', 'losses', 'since', 'server', 'suspected-loss', 'unaccounted'].map(
+  inSlot,
+);
 
 function inSlot(name: string): string {
   return `${TAG}${name}`;
