@@ -13,6 +13,7 @@ import type {
   ClientRecordId,
   ClientRecordKind,
   ClientRecordValues,
+  Customer,
   OverrideId,
   OverrideRecord,
   RecordChange,
