@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { SluiceError } from '../../src/base/errors.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
+import { Records } from '../../src/customers/records/records.ts';
 import { createAdmin } from '../../src/runtime/admin.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { startAdminOnly } from '../support/instances/admin-server.ts';
@@ -10,7 +11,8 @@ import { startAdminOnly } from '../support/instances/admin-server.ts';
 describe('listening', () => {
   const clock = new VirtualClock();
   const metrics = new Metrics({ version: '1', clock });
-  const deps = { ...({} as Parameters<typeof createAdmin>[0]), version: '1', clock, metrics };
+  const known = { version: '1', clock, metrics, records: new Records(clock) };
+  const deps = { ...({} as Parameters<typeof createAdmin>[0]), ...known };
 
   it('on an address in use fails in one line with a hint', async () => {
     await using running = await startAdminOnly();

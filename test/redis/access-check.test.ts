@@ -46,8 +46,9 @@ describe('the check of Redis permissions', () => {
         .filter((file) => basename(file) !== 'count.lua')
         .flatMap((file) => called(readFileSync(join(LUA_DIRECTORY, file), 'utf8'))),
     );
-    // The scripts also work without this command.
+    // The scripts also work without these commands.
     needed.delete('INFO');
+    needed.delete('PERSIST');
     assert.ok(needed.size > 10);
     assert.deepEqual([...tried].sort(), [...needed].sort());
   });
