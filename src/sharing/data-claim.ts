@@ -9,7 +9,8 @@
  * 1. The file with its port, if that is its own, names no owner, or was renamed to this port.
  * 2. Its own file with another port, unless a running instance has locked it. The file is renamed,
  *    because a copy that stays behind could later bring back a revoked key.
- * 3. The file with its port, if that is new, or if only the configuration file has moved.
+ * 3. The file with its port, if that is new, or if it is unlocked and only the configuration file
+ *    or the IP address has changed.
  * 4. A new file, whose name also has a hash of the owner.
  */
 import { hash } from 'node:crypto';
@@ -75,8 +76,10 @@ export async function claimFile(wanted: WantedFile, use: DataUse): Promise<DataC
     if (former.lock !== undefined) return isVacant ? move(former, await claim(usualPath)) : former;
   }
 
-  if (usualOwner === undefined || (await hasMoved(usualOwner, directory, use))) {
-    return claim(usualPath);
+  if (usualOwner === undefined) return claim(usualPath);
+  if (await hasMoved(usualOwner, directory, use)) {
+    const usual = await claim(usualPath);
+    if (usual.lock !== undefined) return usual;
   }
   const { config, address } = use.owner;
   return claim(`${usualPath}.${hash('sha256', `${config} ${address}`).slice(0, HASH_LENGTH)}`);
@@ -106,13 +109,13 @@ async function move(from: DataClaim, to: DataClaim): Promise<DataClaim> {
 }
 
 /**
- * Returns whether an owner with another configuration file is this instance before that file was
- * moved, such as into the directory of a new release. All configuration files in one directory get
- * the same default directory and port, so the old file must be gone if it has another name.
+ * Returns whether an owner with the same port is this instance before it got another IP address, or
+ * before its configuration file was moved, such as into the directory of a new release. All
+ * configuration files in one directory get the same default directory and port, so the old file
+ * must be gone if it has another name.
  */
 async function hasMoved(former: DataOwner, directory: string, use: DataUse): Promise<boolean> {
   const { owner, isDefault } = use;
-  if (former.address !== owner.address) return false;
   if (!isDefault || basename(former.config) === basename(owner.config)) return true;
   return former.config === '' || !(await exists(resolve(directory, former.config)));
 }

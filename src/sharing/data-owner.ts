@@ -9,7 +9,7 @@ export interface DataOwner {
   readonly config: string;
   /** The address whose port is in the names of the files. */
   readonly address: string;
-  /** The address of `listen`, unless other instances can have the same one. */
+  /** The address for clients or for Envoy, unless other instances can have the same one. */
   readonly listen?: string | undefined;
   /** Whether flags or variables set an address, so that one file can serve several instances. */
   readonly isVariable: boolean;
@@ -32,12 +32,13 @@ function dataAddressOf({ admin, listen }: Config): Address {
 
 /** Describes the instance with this configuration, for its files in `directory`. */
 export function dataOwnerOf(config: Config, directory: string): DataOwner {
-  const { listen, routes, dataDefaults } = config;
+  const { routes, rateLimitService, dataDefaults } = config;
+  const listen = routes.length > 0 ? config.listen : rateLimitService?.listen;
   const configFile = dataDefaults?.configFile;
   return {
     config: configFile === undefined ? '' : relative(directory, configFile),
     address: formatAddress(dataAddressOf(config)),
-    listen: routes.length > 0 && listen.port !== 0 ? formatAddress(listen) : undefined,
+    listen: listen !== undefined && listen.port !== 0 ? formatAddress(listen) : undefined,
     isVariable: configFile === undefined || dataDefaults?.hasVariableAddress === true,
   };
 }

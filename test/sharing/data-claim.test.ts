@@ -80,7 +80,6 @@ describe('instances in one directory', () => {
     ['another configuration file', 2, { config: '../b.yaml' }],
     ['another configuration file and the same port', 1, { config: '../b.yaml' }],
     ['other flags', 2, { isVariable: true }],
-    ['the same port on another IP address', 1, { isVariable: true, address: '127.0.0.2:1' }],
   ] as const) {
     it(`do not take the file of a stopped neighbor with ${title}`, async () => {
       await visit('a', 1);
@@ -89,6 +88,22 @@ describe('instances in one directory', () => {
       assert.deepEqual(await visit('b', port, owner), ['b']);
     });
   }
+
+  it('keep their file if their IP address changes', async () => {
+    const on = (host: string) => ({ isVariable: true, address: `${host}:1`, listen: `${host}:2` });
+    await visit('a', 1, on('10.0.0.1'));
+    assert.deepEqual(await visit('b', 1, on('10.0.0.2')), ['a']);
+    assert.deepEqual(readdirSync(directory), ['records-1']);
+  });
+
+  it('do not take the file of a running neighbor with their port on another IP address', async () => {
+    const other = { isVariable: true, address: '127.0.0.2:1' };
+    const running = await start(1);
+    await running.add('a');
+    assert.deepEqual(await visit('b', 1, other), []);
+    await running.stop();
+    assert.deepEqual([await visit('b', 1, other), await visit('a', 1)], [['b'], ['a']]);
+  });
 
   it('keep their files if they swap their ports', async () => {
     const b = { config: '../b.yaml' };
