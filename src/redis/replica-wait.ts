@@ -21,6 +21,8 @@ export interface ScoreWrite {
 
 /** What a primary reports about its replication. */
 interface Replication {
+  /** The primary can lack the write after a failover. */
+  readonly hasWrite: boolean;
   /** Offsets can be compared only under the same ID, which a failover changes. */
   readonly id: string | undefined;
   readonly offset: number;
@@ -42,7 +44,15 @@ export async function waitForReplica(
   let needed: Replication | undefined;
   for (;;) {
     const isLastPoll = clock.monotonic() >= deadline;
-    const current = await readReplication(runner, write);
+    const current = await readReplication(runner, write).catch((error: unknown) => {
+      // One timeout among many calls is likely.
+      if (isLastPoll || !(error instanceof StoreError)) throw error;
+    });
+    if (current === undefined) {
+      await sleep(clock, POLL_MS);
+      continue;
+    }
+    if (!current.hasWrite) throw failure('Redis has lost it');
     if (needed === undefined && current.replicaOffsets.length === 0) return false;
 
     // A replica whose connection breaks meanwhile leaves the list, but can still take over.
@@ -55,16 +65,14 @@ export async function waitForReplica(
   }
 }
 
-/** @throws StoreError if the primary lacks the write, as after a failover */
 async function readReplication(
   runner: ScriptRunner,
   { key, member, score }: ScoreWrite,
 ): Promise<Replication> {
   const reply = await runner.run(loadScript('replication'), [key], [member]);
   const [storedScore, info] = reply as [score: string, info: string];
-  if (Number(storedScore) < score) throw failure('Redis has lost it');
-
   return {
+    hasWrite: Number(storedScore) >= score,
     id: /^master_replid:(\w+)/m.exec(info)?.[1],
     offset: Number(/^master_repl_offset:(\d+)/m.exec(info)?.[1] ?? 0),
     replicaOffsets: Array.from(info.matchAll(REPLICA), ([, offset]) => Number(offset)),

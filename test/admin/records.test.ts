@@ -256,6 +256,20 @@ describe('admin.tokens', () => {
   });
 });
 
+it('a short block does not bring back a long one that a peer has lifted', async () => {
+  const store: RecordStore = new MemoryRecordStore(systemClock);
+  await using running = await startAdminOnly({ records: new Records(systemClock, store) });
+  const headers = { 'content-type': 'application/json' };
+  const block = { method: 'PUT', path: '/v1/blocked/203.0.113.7', headers };
+  await running.call({ ...block, body: '{}' });
+
+  store.catchUp = async () => {
+    store.replica.write([{ storedId: 'b:ip=203.0.113.7', value: null }]);
+  };
+  const short = { expires: '2999-01-01T00:00:00Z' };
+  assert.deepEqual((await running.call({ ...block, body: JSON.stringify(short) })).json(), short);
+});
+
 describe('the store learns that the caller of a change has given up', () => {
   const CHANGES = [
     ['PUT', '/v1/customers/known', {}],

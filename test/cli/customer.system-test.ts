@@ -167,6 +167,18 @@ describe('sluice customer', () => {
     assert.match(stderr, /has not loaded its records/);
   });
 
+  it('sends the removal of an ID before the records are loaded', async () => {
+    const redis = { url: `redis://127.0.0.1:${await freePort()}` };
+    await using instance = await startShop({ ...SHOP, redis });
+    const admin = `127.0.0.1:${instance.app.adminPort}`;
+
+    const id = 'credential=sha256=ungWv48Bz-pBQUDeXa4iIw';
+    const { stderr } = await runSluice(['customer', 'remove', id, '--admin', admin]);
+
+    assert.match(stderr, /responded with 503/);
+    assert.doesNotMatch(stderr, /has not loaded its records/);
+  });
+
   it('does not echo the key on a terminal', async (t) => {
     await using shop = await start();
     const terminal = inTerminal(['customer', 'add', ...shop.flags], 24, 80, env);
