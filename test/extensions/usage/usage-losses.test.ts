@@ -209,6 +209,14 @@ describe('usage after a handover', () => {
 });
 
 describe('usage without a handover', () => {
+  it('may be missing in the whole period after an eviction, which can repeat', async () => {
+    const { redis, a } = await setUp();
+    redis.data.delete(KEYS.usage(NAME));
+    await redis.pass(2);
+    const gap = (await a.usage.completeness()).gapIn(NAME, PERIOD);
+    assert.deepEqual(gap, { from: PERIOD.start, to: PERIOD.end });
+  });
+
   it('stays complete after a failover behind one address that loses nothing', async () => {
     const { redis, a, b } = await setUp();
     redis.restart({ wasReplica: true });
