@@ -14,6 +14,7 @@ export interface RecordsFileOptions extends Omit<DataFileOptions, 'isRequired'> 
 }
 
 const OUTDATED = 'data: the saved records are more than 30 days old, so only the fleet’s are used';
+const ONLY_COPY = 'data: the saved records are more than 30 days old, but the fleet has no others';
 const OUTDATED_HINT =
   'they could bring back revoked keys; if customers or blocks are missing, stop all ' +
   'instances, give the file its former name, and start this instance alone, without redis';
@@ -96,6 +97,11 @@ export class RecordsFile {
     if (dropped > 0) {
       const keptAs = await this.#file.keepCopy('outdated');
       logger.warn({ dropped, keptAs, hint: OUTDATED_HINT }, OUTDATED);
+    } else if (isOnlyCopy) {
+      logger.warn(
+        { hint: 'if another instance has a newer copy, repeat old revocations' },
+        ONLY_COPY,
+      );
     }
     this.#withheld = [];
   }
