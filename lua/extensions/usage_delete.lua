@@ -4,7 +4,7 @@ Deletes a part of an expired set of usage. DEL would block Redis for a second on
 The caller has found the set expired by its own clock. The clock of Redis must agree, so that one
 wrong clock cannot destroy usage.
 
-KEYS[1]  the set
+KEYS[1]  the set, or a label of usage_labels.lua
 KEYS[2]  sorted set of the sets that have usage, see usage_add.lua
 KEYS[3]  sorted set of the sets that Sluice must delete, see usage_keep.lua
 
@@ -23,6 +23,10 @@ local listed_as = ARGV[1]
 local expires_at = tonumber(redis.call('ZSCORE', expiries_key, listed_as) or 0)
 if expires_at == 0 or expires_at > server_time() then
   return 0
+end
+
+if string.sub(listed_as, 1, 6) == 'label ' then
+  redis.call('DEL', set_key)
 end
 
 redis.call('ZREM', periods_key, listed_as)

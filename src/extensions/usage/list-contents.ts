@@ -28,7 +28,7 @@ export interface ListQuery {
   readonly isMoney: boolean | undefined;
 }
 
-/** A period whose usage a list adds up. It may have no usage. */
+/** A period whose usage a list has. It may have no usage. */
 export interface ListedPeriod extends Period {
   /** The name under which its usage is stored. */
   readonly name: string;
@@ -96,8 +96,8 @@ export async function contentsOf(
   for (const total of inUnit.filter(isOfToday)) add(total, total.billing, true);
 
   // Redis may have lost a period completely, or only its entry in the list of periods.
-  const firstDays = schedule.hasOtherFirstDays ? [...deps.records.firstDays] : [];
-  const inUse = [selection.own, ...firstDays.map((day) => selection.billingPeriodFor(day))];
+  const ofCustomers = schedule.otherFirstDays.map((day) => selection.billingPeriodFor(day));
+  const inUse = [selection.own, ...ofCustomers];
   for (const period of selection.billingPeriods) {
     const isKnown = stored.some(
       (total) => total.isMoney === isMoney && isSamePeriod(total, period),
@@ -146,12 +146,14 @@ function scheduleOf(
   const unit = limit && usageUnitOf(limit);
   if (limit === undefined || unit === undefined) {
     const latest = latestOf(totals);
-    return latest && scheduleOfStored(latest, clock.now());
+    return (
+      latest && { ...scheduleOfStored(latest, clock.now()), otherFirstDays: [...records.firstDays] }
+    );
   }
 
   const isByTeam = limit.key.flat().some(({ kind }) => kind === 'customer');
-  const hasOtherFirstDays = !isByTeam && (records.size > 0 || records.awaitsFirstSync);
-  return { unit, timeZone: 'UTC', firstDay: 1, ...limit.calendar, hasOtherFirstDays };
+  const otherFirstDays = isByTeam ? [] : [...records.firstDays];
+  return { unit, timeZone: 'UTC', firstDay: 1, ...limit.calendar, otherFirstDays };
 }
 
 function latestOf(totals: readonly Total[]): Total | undefined {

@@ -12,8 +12,8 @@ import { DAY_MS } from '../../base/units.ts';
 /** How a limit divides time today. */
 export interface Schedule extends Calendar {
   readonly unit: CalendarUnit;
-  /** Whether customers may have months that begin on other days. */
-  readonly hasOtherFirstDays: boolean;
+  /** The days on which the months of customers with their own first day begin. */
+  readonly otherFirstDays: readonly number[];
 }
 
 /** The query of a list. A date is the Unix time at which it begins in UTC. */
@@ -78,9 +78,12 @@ export class PeriodSelection {
 
     // A short month can hide the first day at one end of a period, but not at both.
     const days = [stored.start, stored.end].map((at) => dayOfMonth(at + DAY_MS / 2, timeZone));
-    const nearest = periodAt(middle, unit, { timeZone, firstDay: Math.max(...days) });
+    const firstDay = Math.max(...days);
+    const nearest = periodAt(middle, unit, { timeZone, firstDay });
+    if (isSamePeriod(nearest, stored) || schedule.otherFirstDays.includes(firstDay)) return nearest;
+
     const isOwnInOtherZone = Math.abs(own.end - stored.end) <= MAX_ZONE_DIFFERENCE_MS;
-    return isOwnInOtherZone && !isSamePeriod(nearest, stored) ? own : nearest;
+    return isOwnInOtherZone ? own : nearest;
   }
 
   /**
@@ -112,23 +115,18 @@ export class PeriodSelection {
   }
 
   /**
-   * Returns when the final period of a former calendar began, if that was before the end of the
+   * Returns when the final period of a former length began, if that was before the end of the
    * wanted period. The former periods before it have been `last` under their own calendar.
    */
-  #startOfFinalFormerPeriod(stored: readonly (Period & { readonly billing: Period })[]): number {
+  #startOfFinalFormerPeriod(stored: readonly Period[]): number {
     const starts = stored.filter((period) => this.#isFormer(period)).map(({ start }) => start);
     const start = Math.max(0, ...starts);
     return start < this.own.end ? start : 0;
   }
 
-  /** Whether a period has a length or a first day that today's calendar cannot give to any key. */
-  #isFormer(period: Period & { readonly billing: Period }): boolean {
-    const schedule = this.#schedule;
-    if (unitOf(period) !== schedule.unit) return true;
-    if (schedule.hasOtherFirstDays) return false;
-
-    const { billing } = period;
-    return !isSamePeriod(billing, periodAt(billing.start, schedule.unit, schedule));
+  /** Whether a period has another length than the periods of today's calendar. */
+  #isFormer(period: Period): boolean {
+    return unitOf(period) !== this.#schedule.unit;
   }
 }
 
@@ -139,13 +137,24 @@ export class PeriodSelection {
  * since then, the next period ends an hour earlier than this offset says, and its list of `last`
  * would repeat the latest period. So once that period is over, the offset is an hour larger.
  */
-export function scheduleOfStored(latest: Period, now: number): Schedule {
+export function scheduleOfStored(latest: Period, now: number): Omit<Schedule, 'otherFirstDays'> {
   const untilMidnightMs = (DAY_MS - (latest.end % DAY_MS)) % DAY_MS;
   const offsetMs = untilMidnightMs - (untilMidnightMs > MAX_GUESSED_OFFSET_MS ? DAY_MS : 0);
   const shiftedMs = now > latest.end ? offsetMs + HOUR_MS : offsetMs;
   const hoursAndMinutes = new Date(Math.abs(shiftedMs)).toISOString().slice(11, 16);
   const timeZone = (shiftedMs < 0 ? '-' : '+') + hoursAndMinutes;
-  return { unit: unitOf(latest), timeZone, firstDay: 1, hasOtherFirstDays: true };
+  return { unit: unitOf(latest), timeZone, firstDay: 1 };
+}
+
+/**
+ * Returns the end that a period shares with the other periods in its row.
+ *
+ * Scripts recognize a row that they have billed by its key and its end. So periods with the same
+ * end share a row, and so does one month in two time zones. Any other period may have been billed
+ * already, and would be billed again as a part of a row with a later end.
+ */
+export function rowEndOf(period: Period & { readonly billing: Period }): number {
+  return unitOf(period) === unitOf(period.billing) ? period.billing.end : period.end;
 }
 
 /** Returns whether two periods have the same start and the same end. */

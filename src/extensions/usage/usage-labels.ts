@@ -12,6 +12,7 @@ import { hasExpired, RECORDS_PER_ITERATION } from '../../customers/records/recor
 import type { Records } from '../../customers/records/records.ts';
 import { loadScript } from '../../redis/lua-script.ts';
 import type { UsageOptions } from './usage-losses.ts';
+import { LABEL_PREFIX } from './usage-tables.ts';
 
 /** The month in which a customer expires is kept for 100 days after its end. */
 const LABEL_LIFETIME_MS = 132 * DAY_MS;
@@ -36,12 +37,13 @@ export class ExpiredLabels {
       const expired = clients.flatMap((client) => {
         const customer = records.customerEvenIfExpired(client);
         if (customer?.label === undefined || !hasExpired(customer, clock)) return [];
-        return { redisKey: keys.usageLabel(client), label: customer.label };
+        return { client, label: customer.label };
       });
       for (const page of pagesOf(expired, LABELS_PER_CALL)) {
-        const redisKeys = page.map(({ redisKey }) => redisKey);
-        const labels = page.map(({ label }) => label);
-        await runner.run(this.#script, redisKeys, [LABEL_LIFETIME_MS, ...labels]);
+        const redisKeys = page.map(({ client }) => keys.usageLabel(client));
+        const args = page.flatMap(({ client, label }) => [label, LABEL_PREFIX + client]);
+        const expiresAt = Math.floor(clock.now()) + LABEL_LIFETIME_MS;
+        await runner.run(this.#script, [...redisKeys, keys.usageExpiries], [expiresAt, ...args]);
       }
     }
   }

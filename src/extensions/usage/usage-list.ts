@@ -8,7 +8,7 @@ import type { KeyUsage } from '../../base/vocabulary/usage.ts';
 import { NO_MODEL } from '../../base/vocabulary/usage.ts';
 import { countsMoney, customersOf } from '../../config/config.ts';
 import type { ListContents, ListedPeriod } from './list-contents.ts';
-import { isSamePeriod, unitOf } from './period-selection.ts';
+import { isSamePeriod, rowEndOf, unitOf } from './period-selection.ts';
 import type { RedisUsage, UsageCompleteness } from './redis-usage.ts';
 import { interrupted } from './set-scan.ts';
 import { NO_USAGE } from './usage-counts.ts';
@@ -18,7 +18,7 @@ import type { GapFields, UsageRow } from './usage-schema.ts';
 import type { KeyTotal, UsageGrouping } from './usage-tables.ts';
 
 /** Where a list gets its data. */
-export type UsageSource = Pick<RedisUsage, 'tables' | 'labels' | 'completeness'>;
+export type UsageSource = Pick<RedisUsage, 'tables' | 'labels' | 'completeness' | 'settlingMs'>;
 
 interface LabeledTotal extends KeyTotal {
   readonly label: string;
@@ -132,7 +132,8 @@ export class UsageList {
     const { limit, periods } = this.#contents;
     const { tables, labels } = this.#source;
     const labelsOf = labelLookup(limit, labels, this.#deps);
-    const names = periods.map(({ name }) => name);
+    const groups = Map.groupBy(periods, rowEndOf).values();
+    const names = groups.map((group) => group.map(({ name }) => name)).toArray();
     for await (const totals of tables.read(names, this.grouping)) {
       const found = await labelsOf(totals.map(({ key }) => key));
       yield totals.map((total) => ({ ...total, label: found.get(total.key) ?? '' }));
@@ -161,7 +162,7 @@ export class UsageList {
     const periods = all.filter(({ name }) => names.includes(name));
     // The key may have lost all its units in another period that is listed with the same period.
     const related = all.filter((other) =>
-      periods.some(({ billing }) => isSamePeriod(billing, other.billing)),
+      periods.some(({ billing }) => billing.end === other.billing.end),
     );
     const fields = { ...this.#timesOf(periods), ...this.#gapOf(related) };
     const shared = { fields, quotaPeriod: this.#quotaPeriodOf(periods) };

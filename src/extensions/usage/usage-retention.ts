@@ -20,7 +20,7 @@ const SETS_PER_CALL = 200;
 const DELETIONS_PER_CALL = 500;
 
 /**
- * The sets of usage have no TTL, because `volatile-lru`, the default policy of hosted services,
+ * Usage and its labels have no TTL, because `volatile-lru`, the default policy of hosted services,
  * evicts the keys that have one. Instead, one process of the fleet looks after them once an hour,
  * even if no limit counts usage anymore.
  */

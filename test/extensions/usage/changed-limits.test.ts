@@ -2,11 +2,14 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { CalendarUnit } from '../../../src/base/calendar.ts';
-import { periodAt } from '../../../src/base/calendar.ts';
+import { dayOfMonth, periodAt } from '../../../src/base/calendar.ts';
 import { DAY_MS } from '../../../src/base/units.ts';
+import type { UsageRow } from '../../../src/extensions/usage/usage-schema.ts';
 import { problemOf } from '../../support/instances/admin-server.ts';
 import { startShop, unitsOf } from './usage-shop.ts';
 
+const BY_TEAM = 'customer:team';
+const BY_API_KEY = 'header:x-api-key';
 const DOLLARS = {
   rate: '$50/1mo',
   cost: { 'llm-price': { defaultPrice: { input: 2, output: 9 } } },
@@ -20,49 +23,134 @@ function calendarOf(text: string) {
   return { settings, endOf: (at: number) => periodAt(at, unit as CalendarUnit, calendar).end };
 }
 
-describe('an export of `last` five minutes after each period', () => {
-  for (const [before, after] of [
-    ['mo UTC', 'mo Europe/Berlin'],
-    ['mo Europe/Berlin', 'mo America/Los_Angeles'],
-    ['mo America/Los_Angeles', 'mo Pacific/Auckland'],
-    ['mo UTC 1', 'mo UTC 15'],
-    ['mo UTC 15', 'mo UTC 1'],
-    ['mo', 'd'],
-    ['d', 'mo'],
-    ['w', 'mo Asia/Tokyo'],
-    ['mo', 'w'],
-  ] as const) {
-    for (const changeAt of ['2027-01-10T12:00Z', '2027-01-20T12:00Z']) {
-      it(`bills each unit once if "${before}" becomes "${after}" at ${changeAt}`, async () => {
-        let calendar = calendarOf(before);
-        await using shop = await startShop(calendar.settings);
-        let now = Date.parse('2026-12-30T12:00Z');
-        let used = 0;
-        let billed = 0;
-        for (; now < Date.parse('2027-03-05'); now += DAY_MS) {
-          shop.goTo(now);
-          if (now === Date.parse(changeAt)) {
-            await shop.use([{ units: 1_000 }]);
-            used += 1_000;
-            calendar = calendarOf(after);
-            shop.change(calendar.settings);
-          }
-          if (now < Date.parse('2027-01-26')) {
-            await shop.use([{ units: 1 }]);
-            used += 1;
-          }
+/** Bills each row once, and recognizes it by its key and its end. */
+class Invoices {
+  readonly #unitsByRow = new Map<string, number>();
 
-          const end = calendar.endOf(now);
-          if (end > now + DAY_MS) continue;
-          shop.goTo(end + 300_000);
-          const [units = 0, ...otherRows] = unitsOf(await shop.list('period=last'));
-          assert.deepEqual(otherRows, []);
-          billed += units;
+  add(rows: readonly UsageRow[]): void {
+    for (const { key, to, units } of rows) {
+      if (!this.#unitsByRow.has(`${key} ${to}`)) this.#unitsByRow.set(`${key} ${to}`, units);
+    }
+  }
+
+  get units(): number {
+    return sum([...this.#unitsByRow.values()]);
+  }
+}
+
+function sum(units: readonly number[]): number {
+  return units.reduce((a, b) => a + b, 0);
+}
+
+interface Change {
+  readonly key: string;
+  readonly before: string;
+  readonly after: string;
+  readonly changeAt: string;
+  /** The customer's own first day before and after the change. */
+  readonly ownDays?: readonly [number | undefined, number];
+}
+
+/** Uses a limit daily, and exports `last` daily, five minutes after midnight in its time zone. */
+async function exportDaily({ key, before, after, changeAt, ownDays }: Change) {
+  let calendar = calendarOf(before);
+  let ownDay = ownDays?.[0];
+  await using shop = await startShop({ key, ...calendar.settings });
+  const value = ownDays === undefined ? {} : { firstDay: ownDays[1] };
+  await shop.records.put([{ kind: 'customer', client: 'ip=::1', value }]);
+
+  let used = 0;
+  const exports = [];
+  for (let now = Date.parse('2026-12-30T12:00Z'); now < Date.parse('2027-03-02'); now += DAY_MS) {
+    shop.goTo(now);
+    if (now === Date.parse(changeAt)) {
+      await shop.use([{ units: 1_000 }], ownDay);
+      used += 1_000;
+      calendar = calendarOf(after);
+      ownDay = ownDays?.[1];
+      shop.change({ key, ...calendar.settings });
+    }
+    if (now < Date.parse('2027-01-26')) {
+      await shop.use([{ units: 1 }], ownDay);
+      used += 1;
+    }
+
+    const { timeZone } = calendar.settings.calendar;
+    const midnight = periodAt(now, 'd', { timeZone, firstDay: 1 }).end;
+    shop.goTo(midnight + 300_000);
+    const { usage } = await shop.list('period=last');
+    const isPeriodEnd = calendar.endOf(now) === midnight;
+    exports.push({ usage, isPeriodEnd, day: dayOfMonth(midnight, timeZone) });
+  }
+  return { used, exports };
+}
+
+describe('exports of `last` bill each unit once', () => {
+  const changes: Omit<Change, 'changeAt'>[] = [
+    ...(
+      [
+        ['mo UTC', 'mo Europe/Berlin'],
+        ['mo Europe/Berlin', 'mo America/Los_Angeles'],
+        ['mo America/Los_Angeles', 'mo Pacific/Auckland'],
+        ['mo UTC 1', 'mo UTC 15'],
+        ['mo UTC 15', 'mo UTC 1'],
+        ['mo', 'd'],
+        ['d', 'mo'],
+        ['w', 'mo Asia/Tokyo'],
+        ['mo', 'w'],
+      ] as const
+    ).flatMap(([before, after]) => [BY_TEAM, BY_API_KEY].map((key) => ({ key, before, after }))),
+    { key: BY_API_KEY, before: 'mo', after: 'mo', ownDays: [undefined, 15] },
+    { key: BY_API_KEY, before: 'mo', after: 'mo', ownDays: [15, 1] },
+    { key: BY_API_KEY, before: 'mo', after: 'mo Europe/Berlin', ownDays: [2, 2] },
+  ];
+  for (const change of changes) {
+    for (const changeAt of ['2027-01-10T12:00Z', '2027-01-20T12:00Z']) {
+      it(`after ${JSON.stringify(change)} at ${changeAt}`, async () => {
+        const { used, exports } = await exportDaily({ ...change, changeAt });
+        const atPeriodEnds = exports.filter(({ isPeriodEnd }) => isPeriodEnd);
+        for (const calls of [exports, atPeriodEnds]) {
+          const invoices = new Invoices();
+          for (const { usage } of calls) invoices.add(usage);
+          assert.equal(invoices.units, used, `${calls.length} calls that skip known rows`);
         }
-        assert.equal(billed, used);
+
+        const isMonthly = change.before.startsWith('mo') && change.after.startsWith('mo');
+        const onDay = (day: number) => exports.filter((each) => each.day === day);
+        for (const calls of isMonthly ? [1, 15, 25].map(onDay) : [atPeriodEnds]) {
+          assert.equal(sum(calls.flatMap(unitsOf)), used, `adding rows from day ${calls[0]?.day}`);
+        }
       });
     }
   }
+
+  it('if the limit had no traffic between an export and a new length', async () => {
+    await using shop = await startShop(calendarOf('d').settings);
+    const invoices = new Invoices();
+    shop.goTo('2027-01-09T10:00Z');
+    await shop.use([{ units: 1_000 }]);
+    shop.goTo('2027-01-10T00:05Z');
+    invoices.add((await shop.list('period=last')).usage);
+
+    shop.change(calendarOf('mo').settings);
+    await shop.use([{ units: 1 }]);
+    shop.goTo('2027-02-01T00:05Z');
+    invoices.add((await shop.list('period=last')).usage);
+    assert.equal(invoices.units, 1_001);
+  });
+
+  it('if two months of a customer end with February, also by model', async () => {
+    await using shop = await startShop({ key: BY_API_KEY });
+    shop.goTo('2027-02-10');
+    for (const firstDay of [15, 30, 31]) {
+      await shop.use([{ units: firstDay, model: 'large' }], firstDay);
+    }
+
+    shop.goTo('2027-02-28T00:05Z');
+    for (const query of ['period=last', 'period=last&by=model']) {
+      assert.deepEqual(unitsOf(await shop.list(query)), [15, 30 + 31]);
+    }
+  });
 });
 
 describe('the usage list after a change', () => {
@@ -115,9 +203,9 @@ describe('the usage list after a change', () => {
     await shop.use([{ units: 100 }]);
     shop.change({ rate: '100/1d', calendar: { timeZone: 'UTC' } });
     await shop.use([{ units: 5 }]);
-    assert.deepEqual(unitsOf(await shop.list()), [105]);
+    assert.deepEqual(unitsOf(await shop.list()), [100, 5]);
 
-    shop.goTo('2027-02-02');
+    shop.goTo('2027-02-02T12:00Z');
     const days = ['2026-12-15', '2027-01-10', '2027-01-11', '2027-01-31'];
     const lists = await Promise.all(days.map((day) => shop.list(`period=${day}`)));
     assert.deepEqual(lists.map(unitsOf), [[50], [5], [], [100]]);
@@ -126,7 +214,7 @@ describe('the usage list after a change', () => {
   it('never adds tokens to dollars, and never leaves either out unnoticed', async () => {
     await using shop = await startShop();
     await shop.use([{ units: 50 }]);
-    shop.goTo('2027-01-10');
+    shop.goTo('2027-01-10T12:00Z');
     await shop.use([{ units: 100 }]);
     shop.change(DOLLARS);
     await shop.use([{ units: 1_250_000 }]);
@@ -156,6 +244,8 @@ describe('the usage list after a change', () => {
     assert.deepEqual((await shop.list('', 'renamed')).formerLimits, ['quota']);
     const [header, row] = await shop.csv('', 'renamed');
     assert.match(`${header} ${row}`, /,formerLimits .*,"quota"$/);
+    await shop.use([{ units: 5 }]);
+    assert.match(String((await shop.csv('', 'renamed'))[1]), /^"acme",.*,"quota"$/);
     assert.match(String(problemOf(await shop.call('', 'other')).hint), /with usage: quota/);
     assert.partialDeepStrictEqual((await shop.list()).usage, [{ label: 'acme', units: 100 }]);
 
@@ -190,7 +280,7 @@ describe('the usage list after a change', () => {
 
     const gap = {
       incompleteSince: '2026-12-01T00:00:00.000Z',
-      incompleteUntil: '2026-12-01T00:00:01.000Z',
+      incompleteUntil: '2027-01-01T00:00:00.000Z',
     };
     assert.partialDeepStrictEqual(await shop.list(), { usage: [gap], ...gap });
   });

@@ -83,7 +83,7 @@ it('more keys than memory holds are listed once, while their sets grow', async (
 
   const seen = new Set<string>();
   let units = 0;
-  for await (const page of tables.read([former, running], 'key')) {
+  for await (const page of tables.read([[former, running]], 'key')) {
     for (const { key, usage } of page) {
       assert.ok(!seen.has(key), key);
       seen.add(key);

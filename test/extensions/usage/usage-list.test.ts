@@ -7,7 +7,7 @@ import { hashLong } from '../../../src/request/keys/key-hash.ts';
 import { escapeValue } from '../../../src/request/keys/key-text.ts';
 import { problemOf } from '../../support/instances/admin-server.ts';
 import { limit } from '../../support/instances/limiter.ts';
-import { startShop } from './usage-shop.ts';
+import { startShop, unitsOf } from './usage-shop.ts';
 
 const MONTHLY = [{ count: 10, windowMs: 31 * 86_400_000, calendar: 'mo' } as const];
 const IN_BERLIN = { key: 'header:x-api-key', calendar: { timeZone: 'Europe/Berlin' } };
@@ -57,6 +57,27 @@ describe('GET /v1/limits/{limit}/usage', () => {
 
     const { usage, incompleteSince } = await shop.list();
     assert.deepEqual([usage[0]?.from, incompleteSince], ['2026-12-01T00:00:00.000Z', undefined]);
+  });
+
+  it('waits for the last units of a period that has just ended', async () => {
+    await using shop = await startShop();
+    const waits: number[] = [];
+    shop.hooks.after = (ms, fn) => {
+      // The admin server has shorter timers of its own.
+      if (ms < 1_000) return systemClock.after(ms, fn);
+      waits.push(ms);
+      shop.goTo('2026-12-31T23:59:59.900Z');
+      const sendLastUnits = async (): Promise<void> => {
+        await shop.use([{}]);
+        shop.goTo('2027-01-01T00:00:06Z');
+      };
+      return systemClock.after(0, () => void sendLastUnits().then(fn));
+    };
+
+    shop.goTo('2027-01-01T00:00:00.500Z');
+    assert.deepEqual([unitsOf(await shop.list()), waits], [[], []]);
+    assert.deepEqual([unitsOf(await shop.list('period=last')), waits], [[7], [5_500]]);
+    assert.deepEqual([unitsOf(await shop.list('period=last')), waits], [[7], [5_500]]);
   });
 
   it('shows a loss that has left no row, but not in the month after it', async () => {

@@ -71,7 +71,7 @@ it('an expired customer keeps its label after its record is purged', async () =>
     { key: hashText('a'), units: 1 },
     { key: hashText('b'), units: 2 },
   ]);
-  shop.goTo('2026-12-03');
+  shop.goTo('2026-12-03T12:00Z');
   assert.deepEqual(await labels(), ['Initech', 'Removed']);
   await shop.tidy();
   await shop.records.put([{ ...idOf('b'), value: null }]);
@@ -79,5 +79,13 @@ it('an expired customer keeps its label after its record is purged', async () =>
   shop.goTo(EXPIRY - 1);
   await shop.records.replica.removeObsolete();
   assert.equal(shop.records.has(idOf('a')), false);
+  await shop.tidy();
   assert.deepEqual(await labels(), ['Initech', '']);
+
+  const labelKey = KEYS.usageLabel(idOf('a').client);
+  assert.equal(command(shop.data, 'PTTL', labelKey), NO_TTL);
+  shop.goTo(EXPIRY + 4 * DAY_MS);
+  await shop.tidy();
+  assert.equal(command(shop.data, 'PTTL', labelKey), MISSING);
+  assert.equal(command(shop.data, 'ZCARD', KEYS.usageExpiries), 0);
 });

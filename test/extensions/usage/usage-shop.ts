@@ -43,9 +43,13 @@ export async function startShop(settings: object = {}, options: AdminOptions = {
   const clock = systemClockWith({
     now: () => now,
     endOfIteration: (fn) => systemClock.endOfIteration(fn),
+    after: (ms, fn) => hooks.after(ms, fn),
   });
   const data = new RedisData(() => now, { hasAof: true });
-  const hooks = { beforeCall: (_script: string): void => {} };
+  const hooks = {
+    beforeCall: (_script: string): void => {},
+    after: (ms: number, fn: () => void) => systemClock.after(ms, fn),
+  };
   const runner = runnerOf(async (script, keys, args) => {
     hooks.beforeCall(script.name);
     return data.run(script, keys, args);

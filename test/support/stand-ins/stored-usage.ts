@@ -47,7 +47,7 @@ export async function readUsage(
   grouping: UsageGrouping = 'key',
 ): Promise<KeyUsage[]> {
   const rows: KeyUsage[] = [];
-  for await (const page of tables.read([name], grouping)) {
+  for await (const page of tables.read([[name]], grouping)) {
     rows.push(...page.flatMap(({ usage }) => usage));
   }
   return rows;
