@@ -36,7 +36,7 @@ interface Replication {
  * @throws StoreError if no replica reports the write in time, or if Redis is unavailable
  */
 export async function waitForReplica(
-  runner: ScriptRunner,
+  runner: Pick<ScriptRunner, 'run'>,
   clock: Clock,
   write: ScoreWrite,
 ): Promise<boolean> {
@@ -66,7 +66,7 @@ export async function waitForReplica(
 }
 
 async function readReplication(
-  runner: ScriptRunner,
+  runner: Pick<ScriptRunner, 'run'>,
   { key, member, score }: ScoreWrite,
 ): Promise<Replication> {
   const reply = await runner.run(loadScript('replication'), [key], [member]);
