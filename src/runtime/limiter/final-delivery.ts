@@ -5,6 +5,7 @@
 import type { Clock } from '../../base/clock.ts';
 import { sleep } from '../../base/clock.ts';
 import type { Logger } from '../../base/logger.ts';
+import { MIN_QUOTA_WINDOW_MS } from '../../sharing/remote/uncertain-charges.ts';
 import type { InstanceLimiter } from './instance-limiter.ts';
 
 const RETRY_MS = 250;
@@ -18,10 +19,12 @@ export async function deliverBeforeEnd(
   deadline: number,
   { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
 ): Promise<boolean> {
+  // A Redis that has never replied probably has a wrong address. Only quotas are worth that wait.
+  const minWindowMs = sharing.redis?.heartbeat.hasHadReply ? 0 : MIN_QUOTA_WINDOW_MS;
   const isDelivered = async (): Promise<boolean> => {
     addressUsage?.flush();
     const hasSignedOff = (await usage?.signOff()) ?? true;
-    return hasSignedOff && sharing.redis?.strategy.hasUnsentCounts !== true;
+    return hasSignedOff && sharing.redis?.strategy.hasUnsentCounts(minWindowMs) !== true;
   };
   const hasTime = (): boolean => clock.monotonic() + RETRY_MS < deadline;
   if (!hasTime()) return false;

@@ -67,21 +67,27 @@ describe('an instance that stops during an outage', () => {
     });
   }
 
-  it('delivers the counts of a limit without usage', async () => {
-    await using redis = await startRedis(DURABLE);
-    const config = configOf(redis, '100/1h');
-    await using stopping = await startInProcess(config);
-    await redis.kill9();
-    await spend(stopping, 20);
-    const stopped = stopping.stop();
-    await eventually('it waits', () => stopping.stdout().includes(WAITING));
-    await redis.restart();
-    await stopped;
+  for (const [rate, hasReachedRedis] of [
+    ['100/30m', true],
+    ['100/1h', false],
+  ] as const) {
+    it(`delivers the counts of ${rate} if it has ${hasReachedRedis ? '' : 'never '}reached Redis`, async () => {
+      await using redis = await startRedis(DURABLE);
+      const config = configOf(redis, rate);
+      if (!hasReachedRedis) await redis.kill9();
+      await using stopping = await startInProcess(config);
+      await redis.kill9();
+      await spend(stopping, 20);
+      const stopped = stopping.stop();
+      await eventually('it waits', () => stopping.stdout().includes(WAITING));
+      await redis.restart();
+      await stopped;
 
-    await using next = await startInProcess(config);
-    const reply = await request({ port: next.adminPort, path: '/v1/limits/quota/keys/a' });
-    assert.match(reply.text(), /"remaining":80\b/);
-  });
+      await using next = await startInProcess(config);
+      const reply = await request({ port: next.adminPort, path: '/v1/limits/quota/keys/a' });
+      assert.match(reply.text(), /"remaining":80\b/);
+    });
+  }
 
   it('does not wait if it has neither usage nor counts', async () => {
     await using redis = await startRedis();

@@ -385,8 +385,14 @@ describe('the dashboard', () => {
       ),
     );
     await redis.restart();
+    // Redis has returned empty.
     await eventually('the recovery', async () =>
-      /! Calls to Redis failed .*2 instances/.test(await unfoldedStatus(page)),
+      /! Calls to Redis failed .*Usage for invoices may be missing/.test(
+        await unfoldedStatus(page),
+      ),
+    );
+    await eventually('the fleet', async () =>
+      /Shared by 2 instances/.test(await textOf(page, '#store')),
     );
     assert.deepEqual(errors, []);
   });
