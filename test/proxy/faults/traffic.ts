@@ -207,7 +207,9 @@ export class Traffic {
     };
     const plans = [plan('/healthz', 200), plan('/healthz', 200), plan('/not valid', 400)];
     const fields = `${FORWARDED_FIELDS}X-Forwarded-Uri: /http1/small/auth\r\n`;
-    await this.#sendSequentially(listener, link, plans, '1.1', listener === 'admin' ? '' : fields);
+    // The admin listener serves one request on each connection.
+    if (listener === 'admin') await this.#sendSequentially(listener, link, [this.#pick(plans)]);
+    else await this.#sendSequentially(listener, link, plans, '1.1', fields);
     link.socket.destroy();
   }
 
