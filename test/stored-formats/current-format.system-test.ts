@@ -21,6 +21,7 @@ const DATA_HEADER = '["sluice ';
 function shapeOf(text: string): string {
   return text
     .replace(/\p{Cc}.*/su, '<binary>')
+    .replace(/"[^"]*\.yaml"/, '<path>')
     .replace(/\b[0-9a-f]{8,}\b|-?\d+/g, '#')
     .replace(/#(,#)+/g, '#');
 }

@@ -25,7 +25,7 @@ function call(script: string, keys: readonly string[], ...args: (string | number
 
 function writeRecord(value: string): string[] {
   const basedOn = Number.MAX_SAFE_INTEGER;
-  return call('records', RECORD_KEYS, 0, '', 'newer', 0, '', 0, 'customer', 0, value, basedOn);
+  return call('records', RECORD_KEYS, 0, '', 'newer', 0, '', 0, 0, 'customer', 0, value, basedOn);
 }
 
 function watchUsage(process: string, now: number): string[] {

@@ -222,7 +222,7 @@ class Player {
     const { nodes } = this.#world;
     const node = nodes[hashSlot(records) % nodes.length];
 
-    const head = [0, '', 'older', 0, '', 0];
+    const head = [0, '', 'older', 0, '', 0, 0];
     const writes = Array.from({ length: count }, (_, i) => [`c:${i}`, i + 1, '{}', 0]);
     node?.data.run(loadScript('records'), [recordIds, records], [...head, ...writes.flat()]);
   }
