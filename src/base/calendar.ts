@@ -70,11 +70,6 @@ export function startOfDate(date: number, timeZone: string): number {
   return wallClock(first, timeZone) >= date ? first : date - Math.min(...offsets);
 }
 
-/** Returns the day of the month at a Unix time, from 1. */
-export function dayOfMonth(now: number, timeZone: string): number {
-  return new Date(wallClock(now, timeZone)).getUTCDate();
-}
-
 /** The Unix time at which clocks in UTC show the local date and time. Without milliseconds. */
 function wallClock(now: number, timeZone: string): number {
   // The Swedish format is that of ISO 8601.

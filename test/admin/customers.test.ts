@@ -127,6 +127,7 @@ it('an instance says that it has not loaded its records', async () => {
     ['GET', '/v1/blocked'],
     ['GET', '/v1/exempt'],
     ['GET', '/v1/limits/api/overrides'],
+    ['GET', '/v1/limits/api/usage'],
   ] as const) {
     const reply = await instance.admin(method, path, body);
     assert.equal(reply.status, 503);

@@ -9,15 +9,11 @@ import type { LimitConfig } from '../../config/config.ts';
 import { countsMoney } from '../../config/config.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { Total } from '../../limiter/plans/usage-periods.ts';
-import {
-  formatTotal,
-  parseTotal,
-  storedLimitName,
-  usageUnitOf,
-} from '../../limiter/plans/usage-periods.ts';
+import { formatTotal, storedLimitName, usageUnitOf } from '../../limiter/plans/usage-periods.ts';
 import type { Schedule, WantedPeriod } from './period-selection.ts';
-import { isSamePeriod, PeriodSelection, scheduleOfStored } from './period-selection.ts';
+import { isSamePeriod, middleOf, PeriodSelection, scheduleOfStored } from './period-selection.ts';
 import { USAGE_LIFETIME_MS } from './redis-usage.ts';
+import { StoredLimits } from './stored-limits.ts';
 import type { UsageTables } from './usage-tables.ts';
 
 /** What a user asks for. */
@@ -49,6 +45,8 @@ export interface ListContents {
   readonly own: Period;
   /** The names of renamed or removed limits that have usage in the same time. */
   readonly formerLimits: readonly string[];
+  /** Whether a rename may have left a part of the usage in the list of another name. */
+  readonly isSplit: boolean;
 }
 
 const MAX_FORMER_LIMITS = 20;
@@ -70,11 +68,14 @@ export async function contentsOf(
   const limit = deps.config().limits.get(query.limit);
   // A long name is stored as a hash, so `formerLimits` can only show the hash.
   const storedName = HASHED.test(query.limit) ? query.limit : storedLimitName(query.limit);
-  const { totals, former } = await readTotals(storedName, tables, deps);
+  const configured = new Set(deps.config().limits.keys().map(storedLimitName));
+  const limits = new StoredLimits(storedName, configured);
+  for await (const name of tables?.periodNames() ?? []) limits.add(name);
+  const totals = limits.totals();
 
   const now = clock.now();
   const schedule = tables && scheduleOf(limit, totals, deps);
-  if (schedule === undefined) throw new ProblemError(noList(query.limit, limit, former, deps));
+  if (schedule === undefined) throw new ProblemError(noList(query.limit, limit, limits, deps));
 
   const selection = new PeriodSelection(schedule, query.period, now);
   const stored = [];
@@ -82,6 +83,7 @@ export async function contentsOf(
     stored.push(...page.map((total) => ({ ...total, billing: selection.billingPeriodOf(total) })));
   }
   const selected = selection.select(stored);
+  if (limit === undefined && selected.length === 0) throwIfEnded(totals, selection.own);
   const isMoney = query.isMoney ?? isMoneyOf(selected, limit ?? totals);
 
   const periods = new Map<string, ListedPeriod>();
@@ -108,33 +110,13 @@ export async function contentsOf(
   if (selected.length === 0 && periods.size === 0) throwIfExpired(selection, now);
 
   const { own } = selection;
-  const formerLimits = [...former]
-    .filter(([name, { start, end }]) => name !== storedName && start < own.end && own.start < end)
-    .slice(0, MAX_FORMER_LIMITS)
-    .map(([name]) => percentDecoded(name));
-  return { limit, isMoney, periods: [...periods.values()], own, formerLimits };
+  const formerLimits = shown(limits.formerNames(own));
+  const isSplit = [own, ...selected].some((period) => limits.isSplitIn(period));
+  return { limit, isMoney, periods: [...periods.values()], own, formerLimits, isSplit };
 }
 
-/** Reads the stored periods of one limit, and the time in which each former limit has usage. */
-async function readTotals(
-  storedName: string,
-  tables: Pick<UsageTables, 'periodNames'> | undefined,
-  deps: AdminDeps,
-): Promise<{ totals: Total[]; former: Map<string, Period> }> {
-  const configured = new Set(deps.config().limits.keys().map(storedLimitName));
-  const totals = new Map<string, Total>();
-  const former = new Map<string, Period>();
-  for await (const name of tables?.periodNames() ?? []) {
-    const total = parseTotal(name);
-    if (total === undefined) continue;
-
-    if (total.limit === storedName) totals.set(name, total);
-    if (configured.has(total.limit)) continue;
-
-    const { start, end } = former.get(total.limit) ?? total;
-    former.set(total.limit, { start: Math.min(start, total.start), end: Math.max(end, total.end) });
-  }
-  return { totals: [...totals.values()], former };
+function shown(storedNames: readonly string[]): string[] {
+  return storedNames.slice(0, MAX_FORMER_LIMITS).map(percentDecoded);
 }
 
 /** Returns undefined if a limit neither counts usage nor has any. */
@@ -181,6 +163,19 @@ function isMoneyOf(selected: readonly Total[], otherwise: LimitConfig | Total[])
   });
 }
 
+/** An empty list would let a script that still has the old name of a limit bill nothing. */
+function throwIfEnded(totals: readonly Total[], wanted: Period): void {
+  const latest = latestOf(totals);
+  if (latest === undefined || middleOf(wanted) < latest.end) return;
+
+  const day = new Date(middleOf(latest)).toISOString().slice(0, 'YYYY-MM-DD'.length);
+  throw new ProblemError({
+    status: 404,
+    detail: 'this limit was renamed or removed before this period',
+    hint: `GET /v1/limits lists the current names; the last usage of this name is in period=${day}`,
+  });
+}
+
 function throwIfExpired(selection: PeriodSelection, now: number): void {
   if (selection.billingPeriods.some(({ end }) => end + USAGE_LIFETIME_MS > now)) return;
 
@@ -194,7 +189,7 @@ function throwIfExpired(selection: PeriodSelection, now: number): void {
 function noList(
   name: string,
   limit: LimitConfig | undefined,
-  former: ReadonlyMap<string, Period>,
+  limits: StoredLimits,
   deps: AdminDeps,
 ): ProblemError['problem'] {
   if (limit !== undefined) {
@@ -203,7 +198,7 @@ function noList(
   }
 
   const problem = unknownLimit(name, deps);
-  const names = former.keys().take(MAX_FORMER_LIMITS).map(percentDecoded).toArray();
+  const names = shown(limits.formerNames());
   if (names.length === 0) return problem;
   return { ...problem, hint: `${problem.hint} (former limits with usage: ${names.join(', ')})` };
 }

@@ -6,7 +6,7 @@
  * today's calendar, and is listed with it. So successive lists of `last` have each period once.
  */
 import type { Calendar, CalendarUnit, Period } from '../../base/calendar.ts';
-import { dayOfMonth, periodAt, startOfDate } from '../../base/calendar.ts';
+import { periodAt, startOfDate } from '../../base/calendar.ts';
 import { DAY_MS } from '../../base/units.ts';
 
 /** How a limit divides time today. */
@@ -21,8 +21,6 @@ export type WantedPeriod = 'current' | 'last' | number;
 
 const HOUR_MS = 3_600_000;
 const LONGEST_MONTH_DAYS = 31;
-/** Midnight in two time zones is at most this far apart. */
-const MAX_ZONE_DIFFERENCE_MS = 26 * HOUR_MS;
 /** Offsets of a whole day apart have the same midnight. Few people live beyond this offset. */
 const MAX_GUESSED_OFFSET_MS = 13 * HOUR_MS;
 
@@ -72,18 +70,15 @@ export class PeriodSelection {
     // The calendar has changed before this period ended, so the list at its end is still to come.
     if (unitOf(stored) !== unit) return periodAt(stored.end - 1, unit, schedule);
 
-    const middle = (stored.start + stored.end) / 2;
-    const own = periodAt(middle, unit, schedule);
-    if (unit !== 'mo' || isSamePeriod(own, stored)) return own;
+    const own = periodAt(middleOf(stored), unit, schedule);
+    if (isSamePeriod(own, stored)) return own;
 
+    // The billing period has the same dates as the stored one had in its own time zone.
+    const firstDate = dateOfMidnight(stored.start, timeZone);
+    const nextDate = dateOfMidnight(stored.end, timeZone);
     // A short month can hide the first day at one end of a period, but not at both.
-    const days = [stored.start, stored.end].map((at) => dayOfMonth(at + DAY_MS / 2, timeZone));
-    const firstDay = Math.max(...days);
-    const nearest = periodAt(middle, unit, { timeZone, firstDay });
-    if (isSamePeriod(nearest, stored) || schedule.otherFirstDays.includes(firstDay)) return nearest;
-
-    const isOwnInOtherZone = Math.abs(own.end - stored.end) <= MAX_ZONE_DIFFERENCE_MS;
-    return isOwnInOtherZone ? own : nearest;
+    const firstDay = Math.max(new Date(firstDate).getUTCDate(), new Date(nextDate).getUTCDate());
+    return periodAt(startOfDate(firstDate, timeZone), unit, { timeZone, firstDay });
   }
 
   /**
@@ -138,12 +133,24 @@ export class PeriodSelection {
  * would repeat the latest period. So once that period is over, the offset is an hour larger.
  */
 export function scheduleOfStored(latest: Period, now: number): Omit<Schedule, 'otherFirstDays'> {
-  const untilMidnightMs = (DAY_MS - (latest.end % DAY_MS)) % DAY_MS;
-  const offsetMs = untilMidnightMs - (untilMidnightMs > MAX_GUESSED_OFFSET_MS ? DAY_MS : 0);
+  const offsetMs = guessOffset(latest.end);
   const shiftedMs = now > latest.end ? offsetMs + HOUR_MS : offsetMs;
   const hoursAndMinutes = new Date(Math.abs(shiftedMs)).toISOString().slice(11, 16);
   const timeZone = (shiftedMs < 0 ? '-' : '+') + hoursAndMinutes;
   return { unit: unitOf(latest), timeZone, firstDay: 1 };
+}
+
+/** Returns the offset from UTC of a time zone in which it is midnight at this time. */
+function guessOffset(midnight: number): number {
+  const untilUtcMidnightMs = (DAY_MS - (midnight % DAY_MS)) % DAY_MS;
+  return untilUtcMidnightMs - (untilUtcMidnightMs > MAX_GUESSED_OFFSET_MS ? DAY_MS : 0);
+}
+
+/** Returns the date that begins at this time in `timeZone`, or else in the most likely zone. */
+function dateOfMidnight(midnight: number, timeZone: string): number {
+  const guessed = midnight + guessOffset(midnight);
+  const others = [guessed - DAY_MS, guessed + DAY_MS];
+  return others.find((date) => startOfDate(date, timeZone) === midnight) ?? guessed;
 }
 
 /**
@@ -160,6 +167,11 @@ export function rowEndOf(period: Period & { readonly billing: Period }): number 
 /** Returns whether two periods have the same start and the same end. */
 export function isSamePeriod(a: Period, b: Period): boolean {
   return a.start === b.start && a.end === b.end;
+}
+
+/** Returns the time in the middle of a period. */
+export function middleOf({ start, end }: Period): number {
+  return (start + end) / 2;
 }
 
 /** Returns the unit of a period by its length, which a clock change can alter by some hours. */

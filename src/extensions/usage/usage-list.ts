@@ -192,9 +192,11 @@ export class UsageList {
   }
 
   #gapsIn(completeness: UsageCompleteness): [name: string, gap: Gap][] {
-    return this.#contents.periods.flatMap((period) => {
-      const gap = completeness.gapIn(period.name, period);
-      return gap === undefined ? [] : [[period.name, gap]];
+    const { periods, isSplit } = this.#contents;
+    return periods.flatMap((period) => {
+      const { name, start: from, end: to } = period;
+      const gap = isSplit ? { from, to } : completeness.gapIn(name, period);
+      return gap === undefined ? [] : [[name, gap]];
     });
   }
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { CalendarUnit } from '../../../src/base/calendar.ts';
-import { dayOfMonth, periodAt } from '../../../src/base/calendar.ts';
+import { periodAt } from '../../../src/base/calendar.ts';
 import { DAY_MS } from '../../../src/base/units.ts';
 import type { UsageRow } from '../../../src/extensions/usage/usage-schema.ts';
 import { problemOf } from '../../support/instances/admin-server.ts';
@@ -80,7 +80,8 @@ async function exportDaily({ key, before, after, changeAt, ownDays }: Change) {
     shop.goTo(midnight + 300_000);
     const { usage } = await shop.list('period=last');
     const isPeriodEnd = calendar.endOf(now) === midnight;
-    exports.push({ usage, isPeriodEnd, day: dayOfMonth(midnight, timeZone) });
+    const day = Number(new Date(midnight).toLocaleString('en', { timeZone, day: 'numeric' }));
+    exports.push({ usage, isPeriodEnd, day });
   }
   return { used, exports };
 }
@@ -100,6 +101,8 @@ describe('exports of `last` bill each unit once', () => {
         ['mo', 'w'],
       ] as const
     ).flatMap(([before, after]) => [BY_TEAM, BY_API_KEY].map((key) => ({ key, before, after }))),
+    { key: BY_TEAM, before: 'd America/New_York', after: 'd Asia/Tokyo' },
+    { key: BY_TEAM, before: 'd Asia/Tokyo', after: 'd America/New_York' },
     { key: BY_API_KEY, before: 'mo', after: 'mo', ownDays: [undefined, 15] },
     { key: BY_API_KEY, before: 'mo', after: 'mo', ownDays: [15, 1] },
     { key: BY_API_KEY, before: 'mo', after: 'mo Europe/Berlin', ownDays: [2, 2] },
@@ -137,6 +140,31 @@ describe('exports of `last` bill each unit once', () => {
     shop.goTo('2027-02-01T00:05Z');
     invoices.add((await shop.list('period=last')).usage);
     assert.equal(invoices.units, 1_001);
+  });
+
+  it('if a distant time zone makes the old months begin on the day of a customer', async () => {
+    const key = BY_API_KEY;
+    await using shop = await startShop({ key, ...calendarOf('mo America/New_York').settings });
+    await shop.records.put([{ kind: 'customer', client: 'ip=::1', value: { firstDay: 2 } }]);
+    shop.goTo('2026-12-10');
+    await shop.use([{ units: 1_000 }]);
+    shop.goTo('2027-01-10');
+    await shop.use([{ units: 100 }]);
+    shop.change({ key, ...calendarOf('mo Asia/Tokyo').settings });
+    await shop.use([{ units: 1 }]);
+
+    shop.goTo('2027-01-31T15:05Z');
+    assert.deepEqual(unitsOf(await shop.list('period=last')), [101]);
+  });
+
+  it('if a former limit began its months on another day', async () => {
+    await using shop = await startShop(calendarOf('mo UTC 2').settings);
+    shop.goTo('2027-01-10');
+    await shop.use([{ units: 100 }]);
+    shop.change(calendarOf('mo UTC 2').settings, 'renamed');
+
+    shop.goTo('2027-03-01T00:05Z');
+    assert.deepEqual(unitsOf(await shop.list('period=last')), [100]);
   });
 
   it('if two months of a customer end with February, also by model', async () => {
@@ -251,16 +279,70 @@ describe('the usage list after a change', () => {
 
     // The clocks are put forward in March.
     const lists = [];
-    for (const time of ['2027-02-28T22:55Z', '2027-02-28T23:05Z', '2027-03-31T22:05Z']) {
+    for (const time of ['2027-02-28T22:55Z', '2027-02-28T23:05Z']) {
       shop.goTo(time);
       lists.push(unitsOf(await shop.list('period=last')));
     }
-    assert.deepEqual(lists, [[], [100], []]);
+    assert.deepEqual(lists, [[], [100]]);
+    shop.goTo('2027-03-31T22:05Z');
+    assert.equal((await shop.call('period=last')).status, 404);
     for (const day of ['2027-02-01', '2027-02-28']) {
       assert.deepEqual(unitsOf(await shop.list(`period=${day}`)), [100], day);
     }
     shop.goTo('2027-04-05');
     assert.equal((await shop.list('', 'renamed')).formerLimits, undefined);
+  });
+
+  it('is marked under both names in the period of a rename, and in no other', async () => {
+    await using shop = await startShop();
+    await shop.use([{ units: 50 }]);
+    shop.goTo('2027-01-10');
+    await shop.use([{ units: 100 }]);
+    shop.change({}, 'renamed');
+    assert.equal((await shop.list()).incompleteSince, undefined);
+    await shop.use([{ units: 5 }]);
+    shop.goTo('2027-02-10');
+    await shop.use([{ units: 1 }]);
+
+    const gap = { incompleteUntil: '2027-02-01T00:00:00.000Z' };
+    for (const limit of ['quota', 'renamed']) {
+      const list = await shop.list('period=last', limit);
+      assert.partialDeepStrictEqual(list, { usage: [gap], ...gap });
+    }
+    assert.equal((await shop.list('period=2026-12-15')).incompleteSince, undefined);
+    assert.equal((await shop.list('', 'renamed')).incompleteSince, undefined);
+  });
+
+  it('is marked under the new name for a period before the rename', async () => {
+    await using shop = await startShop();
+    await shop.use([{}]);
+    shop.goTo('2027-01-10');
+    shop.change({}, 'renamed');
+    const [, row] = await shop.csv('period=last', 'renamed');
+    assert.match(String(row), /^"","","0",.*"2027-01-01T00:00:00.000Z","quota"$/);
+  });
+
+  it('is not marked if another limit was removed', async () => {
+    await using shop = await startShop();
+    await shop.use([{}]);
+    shop.goTo('2027-01-10');
+    for (const name of ['removed', 'quota']) {
+      shop.change({}, name);
+      await shop.use([{}]);
+    }
+    for (const limit of ['removed', 'quota']) {
+      assert.equal((await shop.list('', limit)).incompleteSince, undefined);
+    }
+  });
+
+  it('refuses a script that still asks for a former name in later periods', async () => {
+    await using shop = await startShop();
+    await shop.use([{}]);
+    shop.change({}, 'renamed');
+    shop.goTo('2027-02-01T00:05Z');
+    const { status, hint } = problemOf(await shop.call('period=last'));
+    assert.equal(status, 404);
+    assert.match(String(hint), /period=2026-12-16/);
   });
 
   it('has the usage of a limit that no longer follows a calendar', async () => {

@@ -58,7 +58,10 @@ export async function startShop(settings: object = {}, options: AdminOptions = {
   const records = new Records(clock);
   // Like a supervisor, the reader serves no requests, so a jump in time is not taken for a crash.
   const heartbeat = { isRunning: false, isServing: false, live: 1, carry: () => {} };
-  const usage = new RedisUsage({ ...usageOptions(redis), heartbeat });
+  const reader = usageOptions(redis);
+  // Its watermark expires in such a jump, which would look like a loss of data.
+  const watermarks = { fleetCall: () => reader.watermarks.fleetCall(), onFleetEvidence: () => {} };
+  const usage = new RedisUsage({ ...reader, heartbeat, watermarks });
   await usage.completeness();
   const admin = await startAdminOnly({ clock, records, usage, config: () => config, ...options });
   const pathOf = (query: string, limit: string) => `/v1/limits/${limit}/usage?${query}`;
