@@ -9,8 +9,8 @@
  * 1. The file with its port, if that is its own, names no owner, or was renamed to this port.
  * 2. Its own file with another port, unless a running instance has locked it. The file is renamed,
  *    because a copy that stays behind could later bring back a revoked key.
- * 3. The file with its port, if that is new, or if it is unlocked and only the configuration file
- *    or the IP address has changed.
+ * 3. The file with its port, if that is new, if the configuration file has moved, or if the
+ *    machine has another IP address.
  * 4. A new file, whose name also has a hash of the owner.
  */
 import { hash } from 'node:crypto';
@@ -21,7 +21,7 @@ import type { Random } from '../base/random.ts';
 import { readOwner } from './data-format.ts';
 import { lockFile } from './data-lock.ts';
 import type { DataOwner } from './data-owner.ts';
-import { isSameInstance } from './data-owner.ts';
+import { isOnNeighborAddress, isSameInstance } from './data-owner.ts';
 import { contentOfName } from './data-status.ts';
 
 /** How an instance uses its data directory. */
@@ -76,10 +76,8 @@ export async function claimFile(wanted: WantedFile, use: DataUse): Promise<DataC
     if (former.lock !== undefined) return isVacant ? move(former, await claim(usualPath)) : former;
   }
 
-  if (usualOwner === undefined) return claim(usualPath);
-  if (await hasMoved(usualOwner, directory, use)) {
-    const usual = await claim(usualPath);
-    if (usual.lock !== undefined) return usual;
+  if (usualOwner === undefined || (await hasMoved(usualOwner, directory, use))) {
+    return claim(usualPath);
   }
   const { config, address } = use.owner;
   return claim(`${usualPath}.${hash('sha256', `${config} ${address}`).slice(0, HASH_LENGTH)}`);
@@ -116,6 +114,7 @@ async function move(from: DataClaim, to: DataClaim): Promise<DataClaim> {
  */
 async function hasMoved(former: DataOwner, directory: string, use: DataUse): Promise<boolean> {
   const { owner, isDefault } = use;
+  if (isOnNeighborAddress(former, owner)) return false;
   if (!isDefault || basename(former.config) === basename(owner.config)) return true;
   return former.config === '' || !(await exists(resolve(directory, former.config)));
 }

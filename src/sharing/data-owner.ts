@@ -1,6 +1,13 @@
 /** Identifies an instance across its restarts, so that it recognizes its own data files. */
 import { relative } from 'node:path';
-import { formatAddress } from '../config/addresses.ts';
+import { machineAddresses } from '../base/network/interfaces.ts';
+import {
+  canonicalHost,
+  formatAddress,
+  isLoopback,
+  isWildcard,
+  readAddress,
+} from '../config/addresses.ts';
 import type { Address, Config } from '../config/config.ts';
 
 /** The instance that has written a data file, as the header of the file describes it. */
@@ -58,4 +65,19 @@ export function isSameInstance(a: DataOwner, b: DataOwner): boolean {
   if (a.config !== b.config) return false;
   if (!a.isVariable && !b.isVariable) return true;
   return a.address === b.address || (a.listen !== undefined && a.listen === b.listen);
+}
+
+/**
+ * Returns whether `other` could run beside `own` with the same port, because it has another IP
+ * address of this machine. The former address of a replaced container is not one of them.
+ */
+export function isOnNeighborAddress(other: DataOwner, own: DataOwner): boolean {
+  const [host, ownHost] = [hostOf(other), hostOf(own)];
+  if (host === ownHost || isWildcard(ownHost)) return false;
+  return isLoopback(host) || machineAddresses().some((each) => each.host === host);
+}
+
+function hostOf({ address }: DataOwner): string {
+  const parsed = readAddress(address);
+  return 'value' in parsed ? canonicalHost(parsed.value.host) : '';
 }

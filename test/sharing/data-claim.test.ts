@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { beforeEach, describe, it } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
+import { machineAddresses } from '../../src/base/network/interfaces.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { DataFile } from '../../src/sharing/data-file.ts';
 import { isLocked, lockFile } from '../../src/sharing/data-lock.ts';
@@ -69,6 +70,11 @@ describe('instances in one directory', () => {
     return found;
   }
 
+  const on = (host = '') => ({ isVariable: true, address: `${host}:1`, listen: `${host}:2` });
+  const elsewhere = Array.from({ length: 20 }, (_, n) => `203.0.113.${n + 1}`).filter(
+    (host) => !machineAddresses().some((own) => own.host === host),
+  );
+
   it('take their file to a new port, and leave no copy', async () => {
     await visit('first', 1);
     assert.deepEqual(await visit('second', 2), ['first']);
@@ -80,6 +86,7 @@ describe('instances in one directory', () => {
     ['another configuration file', 2, { config: '../b.yaml' }],
     ['another configuration file and the same port', 1, { config: '../b.yaml' }],
     ['other flags', 2, { isVariable: true }],
+    ['the same port on another local address', 1, { isVariable: true, address: '127.0.0.2:1' }],
   ] as const) {
     it(`do not take the file of a stopped neighbor with ${title}`, async () => {
       await visit('a', 1);
@@ -90,10 +97,22 @@ describe('instances in one directory', () => {
   }
 
   it('keep their file if their IP address changes', async () => {
-    const on = (host: string) => ({ isVariable: true, address: `${host}:1`, listen: `${host}:2` });
-    await visit('a', 1, on('10.0.0.1'));
-    assert.deepEqual(await visit('b', 1, on('10.0.0.2')), ['a']);
+    await visit('a', 1, on(elsewhere[0]));
+    assert.deepEqual(await visit('b', 1, on(elsewhere[1])), ['a']);
+    assert.deepEqual(await visit('c', 1, on('127.0.0.1')), ['a', 'b']);
+    assert.deepEqual(await visit('d', 1, on('0.0.0.0')), ['a', 'b', 'c']);
     assert.deepEqual(readdirSync(directory), ['records-1']);
+  });
+
+  it('keep their file if they start on a new IP address before they stop on the old one', async () => {
+    const old = await start(1, on(elsewhere[0]));
+    await old.add('a');
+    const successor = await start(1, on(elsewhere[1]));
+    assert.match(String(await successor.add('b')), /another running instance/);
+    await old.stop();
+    assert.equal(await successor.add('c'), undefined);
+    await successor.stop();
+    assert.deepEqual(await visit('d', 1, on(elsewhere[2])), ['a', 'b', 'c']);
   });
 
   it('do not take the file of a running neighbor with their port on another IP address', async () => {

@@ -1,8 +1,8 @@
-/** Lists the IP addresses of this machine, and judges how well they suit peers. */
+/** Judges how well the IP addresses of this machine suit peers. */
 import { isIPv6 } from 'node:net';
-import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
 import type { Logger } from '../../../base/logger.ts';
+import type { MachineAddress } from '../../../base/network/interfaces.ts';
 import { isLoopback } from '../../../config/addresses.ts';
 import type { PeersConfig } from '../../../config/config.ts';
 
@@ -15,24 +15,6 @@ const CONTAINER_BRIDGE =
 const PRIVATE_RANGES = ['private', 'uniqueLocal'];
 /** VPNs such as Tailscale, and some networks of pods, use the range of carrier-grade NAT. */
 const NON_PUBLIC_RANGES = [...PRIVATE_RANGES, 'carrierGradeNat', 'linkLocal', 'loopback'];
-
-/** An IP address of this machine, with the name of its network interface. */
-export interface MachineAddress {
-  readonly host: string;
-  readonly device: string;
-}
-
-/** Returns the addresses of all network interfaces, or none if a sandbox hides them. */
-export function machineAddresses(): readonly MachineAddress[] {
-  try {
-    return Object.entries(networkInterfaces()).flatMap(([device, addresses = []]) =>
-      // An IPv6 address with a scope is link-local, and has no meaning on other networks.
-      addresses.filter(({ scopeid }) => !scopeid).map(({ address }) => ({ host: address, device })),
-    );
-  } catch {
-    return [];
-  }
-}
 
 /** Returns the first private candidate, or else the first. Bridges of containers come last. */
 export function preferredHost(

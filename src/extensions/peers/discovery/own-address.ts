@@ -5,11 +5,12 @@ import { readFile } from 'node:fs/promises';
 import { isIPv6 } from 'node:net';
 import type { Clock } from '../../../base/clock.ts';
 import { withDeadline } from '../../../base/clock.ts';
+import { machineAddresses } from '../../../base/network/interfaces.ts';
 import { isLoopback } from '../../../config/addresses.ts';
 import type { Address, PeersConfig } from '../../../config/config.ts';
 import { parseHostList } from '../../../config/host-list.ts';
 import { parseHostPort } from '../transport/peer-address.ts';
-import { machineAddresses, preferredHost } from './machine-addresses.ts';
+import { preferredHost } from './machine-addresses.ts';
 
 /** Maximum time for DNS lookups. */
 const LOOKUP_TIMEOUT_MS = 2_000;
