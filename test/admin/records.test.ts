@@ -273,9 +273,7 @@ it('a short block does not bring back a long one that a peer has lifted', async 
 describe('the store learns that the caller of a change has given up', () => {
   const CHANGES = [
     ['PUT', '/v1/customers/known', {}],
-    ['DELETE', '/v1/customers/known', {}],
     ['PUT', '/v1/customers', { customers: { known: {} } }],
-    ['PUT', '/v1/blocked/203.0.113.7', {}],
   ] as const;
 
   for (const [method, path, body] of CHANGES) {
@@ -304,7 +302,6 @@ describe('a change that arrives together with the disconnect of its caller is dr
   const CHANGES = [
     ['PUT', '/v1/customers/known', { label: 'late' }],
     ['PATCH', '/v1/customers/known', { label: 'late' }],
-    ['DELETE', '/v1/customers/known', {}],
     ['POST', '/v1/customers', { key: 'late' }],
   ] as const;
 
@@ -324,4 +321,35 @@ describe('a change that arrives together with the disconnect of its caller is dr
       assert.equal(records.digest, digest);
     });
   }
+});
+
+describe('a revocation that arrives together with the disconnect of its caller applies', () => {
+  for (const [method, path, status] of [
+    ['DELETE', '/v1/customers/known', 404],
+    ['PUT', '/v1/blocked/203.0.113.7', 200],
+  ] as const) {
+    it(`${method} ${path}`, async (t) => {
+      await using running = await startAdminOnly({ records: new Records(systemClock) });
+      const headers = { 'content-type': 'application/json' };
+      await running.call({ method: 'PUT', path: '/v1/customers/known', headers, body: '{}' });
+
+      const client = await RawClient.open(t, running.port);
+      client.socket.end(formatRequest({ port: running.port, method, path, headers, body: '{}' }));
+      await eventually('the change', async () => (await running.call({ path })).status === status);
+    });
+  }
+});
+
+it('a removal does not deny that a record exists if the instance may lack it', async () => {
+  const records = new Records(systemClock);
+  await using running = await startAdminOnly({ records });
+  const synced = Promise.withResolvers<void>();
+  records.expectSync(synced.promise);
+  const remove = () => running.call({ method: 'DELETE', path: '/v1/customers/unknown' });
+
+  const { status, detail } = problemOf(await remove());
+  assert.equal(status, 503);
+  assert.match(String(detail), /the removal is stored/);
+  synced.resolve();
+  assert.equal((await remove()).status, 404);
 });

@@ -33,7 +33,7 @@ export interface UpdatedRecord<Value extends RecordValue> {
 
 /** Who asks for an update. */
 export interface UpdateCaller {
-  /** See {@link RecordStore.put}. */
+  /** See {@link RecordStore.put}. Revocations are stored even if their caller has given up. */
   readonly isAbandoned?: () => boolean;
   /** The earliest time at which the caller may have sent its request, on the monotonic clock. */
   readonly requestedAt?: number;
@@ -95,9 +95,11 @@ export class RecordUpdates {
     for (const update of updates) attempts.push(await this.#prepare(update, caller));
 
     for (let round = 1; attempts.length > 0; round++) {
-      stopIfAbandoned(caller.isAbandoned);
+      const revokes = attempts.every(({ id, after }) => isRevocation(id, after, this.#clock));
+      const isAbandoned = revokes ? undefined : caller.isAbandoned;
+      stopIfAbandoned(isAbandoned);
       const changes = attempts.map(({ change }) => change);
-      const skipped = new Set(await this.#store.put(changes, caller.isAbandoned));
+      const skipped = new Set(await this.#store.put(changes, isAbandoned));
 
       const next: Attempt<Value>[] = [];
       for (const attempt of attempts) {
