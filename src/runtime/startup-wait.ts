@@ -10,7 +10,7 @@ const DEFAULT_TIMEOUT_MS = 30_000;
 
 const ENDLESS_WAIT_HINT =
   'check the address and the credentials of Redis; to serve without the customers and blocks, ' +
-  'set startupTimeout and reload';
+  'set startupTimeout and reload, unless a route has requireCustomer';
 
 /**
  * The wait between the start of an instance and its readiness. The instance already serves
