@@ -1,7 +1,7 @@
 /** A release whose customers or long quotas depend on volumes must say whether it wants them. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { config, render, tryRender } from '../support/helm/chart.ts';
+import { config, render, renderedConfig, tryRender } from '../support/helm/chart.ts';
 
 const REFUSAL = /persistence\.enabled: is required, because without Redis, a restart of all pods/;
 
@@ -20,6 +20,13 @@ it('customers and long quotas without Redis need a value for persistence.enabled
     const { stderr } = await tryRender({ values: { config: lasting } });
     assert.match(stderr, REFUSAL, JSON.stringify(lasting));
   }
+});
+
+it('the chart sets no startupTimeout, so that a pod waits for its customers', async () => {
+  const values = { config: config({ customers: 'header:x-api-key' }), redis: { enabled: true } };
+  const file = renderedConfig(await render({ values }));
+  assert.match(file, /customers/);
+  assert.doesNotMatch(file, /startupTimeout/);
 });
 
 it('all other releases are a Deployment without that value', async () => {

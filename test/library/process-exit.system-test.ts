@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { spawnOwned } from '../support/machine/child.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startClusterNode } from '../support/servers/redis-cluster.ts';
@@ -69,6 +72,20 @@ describe('a script whose only work is a call that waits', { concurrency: true },
       assert.deepEqual(await runScript(code), [0, null, `${allowed}\n`]);
     });
   }
+});
+
+it('a script with a monthly quota and without `data` leaves no file', async () => {
+  const folder = temporaryFolder('library');
+  writeFileSync(join(folder, 'sluice.yaml'), 'limits: { api: { key: ip, rate: 5/1mo } }');
+  const code = `
+    import { createLimiter } from '${new URL('../../src/library/index.ts', import.meta.url)}';
+    process.chdir(${JSON.stringify(folder)});
+    process.env.STATE_DIRECTORY = process.cwd();
+    const limiter = createLimiter('sluice.yaml');
+    console.log(String((await limiter.take('203.0.113.7')).remaining));
+    await limiter.close();`;
+  assert.deepEqual(await runScript(code), [0, null, '4\n']);
+  assert.deepEqual(readdirSync(folder), ['sluice.yaml']);
 });
 
 /** Runs an ES module in a process, and returns its exit code, its signal and its output. */
