@@ -61,6 +61,10 @@ describe('sluice status', () => {
     const atLast = await statusWith(app, 'No customers are left');
     assert.equal(atLast.code, 1);
     assert.doesNotMatch(atLast.stdout, /Healthy/);
+
+    await using later = await startShop({ ...SHOP, redis: { url: redis.url, timeout: PATIENCE } });
+    const noCustomers = async () => (await snapshotOf(later.app)).noCustomers;
+    assert.equal(await eventually('the records are loaded', noCustomers), 'none-left');
   });
 
   it('needs no customers if no route requires them', async () => {

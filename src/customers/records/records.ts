@@ -368,7 +368,7 @@ export class Records {
     return this.#clients.customer.values().some((value) => !hasExpired(value, this.#clock));
   }
 
-  /** Whether this process has ever had the record of a customer. A tombstone does not count. */
+  /** Whether this process has ever had the record of a customer, or the tombstone of one. */
   get hasHadCustomers(): boolean {
     return this.#hasHadCustomers;
   }
@@ -451,6 +451,7 @@ export class Records {
   }
 
   #indexCustomer(client: string, value: RecordValue | null): void {
+    this.#hasHadCustomers = true;
     const customers = this.#clients.customer;
     const former = customers.get(client);
     if (former !== undefined) {
@@ -465,7 +466,6 @@ export class Records {
       this.#teams?.add(client, current);
       this.#labels?.add(client, current);
       this.#plans?.add(current);
-      this.#hasHadCustomers = true;
       if (current.firstDay !== undefined) this.#firstDays.add(current.firstDay);
     }
   }
