@@ -32,6 +32,8 @@ export interface ListedPeriod extends Period {
   readonly billing: Period;
   /** Whether it is stored or a key can have it, so that a loss in it concerns the list. */
   readonly isInUse: boolean;
+  /** Whether a rename may have left a part of its usage in the list of another name. */
+  readonly isSplit: boolean;
 }
 
 /** What a list consists of. */
@@ -45,8 +47,6 @@ export interface ListContents {
   readonly own: Period;
   /** The names of renamed or removed limits that have usage in the same time. */
   readonly formerLimits: readonly string[];
-  /** Whether a rename may have left a part of the usage in the list of another name. */
-  readonly isSplit: boolean;
 }
 
 const MAX_FORMER_LIMITS = 20;
@@ -90,7 +90,8 @@ export async function contentsOf(
   const add = (period: Period, billing: Period, isInUse: boolean): void => {
     const { start, end } = period;
     const name = formatTotal({ limit: storedName, isMoney, start, end });
-    if (!periods.has(name)) periods.set(name, { name, start, end, billing, isInUse });
+    if (periods.has(name)) return;
+    periods.set(name, { name, start, end, billing, isInUse, isSplit: limits.isSplitIn(period) });
   };
   const inUnit = selected.filter((total) => total.isMoney === isMoney);
   const isOfToday = (total: (typeof selected)[number]) => isSamePeriod(total, total.billing);
@@ -111,8 +112,7 @@ export async function contentsOf(
 
   const { own } = selection;
   const formerLimits = shown(limits.formerNames(own));
-  const isSplit = [own, ...selected].some((period) => limits.isSplitIn(period));
-  return { limit, isMoney, periods: [...periods.values()], own, formerLimits, isSplit };
+  return { limit, isMoney, periods: [...periods.values()], own, formerLimits };
 }
 
 function shown(storedNames: readonly string[]): string[] {

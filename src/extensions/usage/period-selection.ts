@@ -21,6 +21,9 @@ export type WantedPeriod = 'current' | 'last' | number;
 
 const HOUR_MS = 3_600_000;
 const LONGEST_MONTH_DAYS = 31;
+/** The offsets from UTC that time zones have. */
+const MIN_OFFSET_MS = -12 * HOUR_MS;
+const MAX_OFFSET_MS = 14 * HOUR_MS;
 /** Offsets of a whole day apart have the same midnight. Few people live beyond this offset. */
 const MAX_GUESSED_OFFSET_MS = 13 * HOUR_MS;
 
@@ -74,10 +77,10 @@ export class PeriodSelection {
     if (isSamePeriod(own, stored)) return own;
 
     // The billing period has the same dates as the stored one had in its own time zone.
-    const firstDate = dateOfMidnight(stored.start, timeZone);
-    const nextDate = dateOfMidnight(stored.end, timeZone);
+    const firstDate = dateOfMidnight(stored.start, schedule);
+    const nextDate = dateOfMidnight(stored.end, schedule);
     // A short month can hide the first day at one end of a period, but not at both.
-    const firstDay = Math.max(new Date(firstDate).getUTCDate(), new Date(nextDate).getUTCDate());
+    const firstDay = Math.max(dayOf(firstDate), dayOf(nextDate));
     return periodAt(startOfDate(firstDate, timeZone), unit, { timeZone, firstDay });
   }
 
@@ -146,11 +149,19 @@ function guessOffset(midnight: number): number {
   return untilUtcMidnightMs - (untilUtcMidnightMs > MAX_GUESSED_OFFSET_MS ? DAY_MS : 0);
 }
 
-/** Returns the date that begins at this time in `timeZone`, or else in the most likely zone. */
-function dateOfMidnight(midnight: number, timeZone: string): number {
+/** Returns the date that begins at this time in today's zone, or else in the most likely zone. */
+function dateOfMidnight(midnight: number, { timeZone, unit, firstDay }: Schedule): number {
   const guessed = midnight + guessOffset(midnight);
-  const others = [guessed - DAY_MS, guessed + DAY_MS];
-  return others.find((date) => startOfDate(date, timeZone) === midnight) ?? guessed;
+  const dates = [guessed, guessed - DAY_MS, guessed + DAY_MS].filter(
+    (date) => MIN_OFFSET_MS <= date - midnight && date - midnight <= MAX_OFFSET_MS,
+  );
+  const isOfToday = (date: number): boolean => startOfDate(date, timeZone) === midnight;
+  const beginsMonth = (date: number): boolean => unit === 'mo' && dayOf(date) === firstDay;
+  return dates.find(isOfToday) ?? dates.find(beginsMonth) ?? guessed;
+}
+
+function dayOf(date: number): number {
+  return new Date(date).getUTCDate();
 }
 
 /**

@@ -8,11 +8,12 @@
 import type { Period } from '../../base/calendar.ts';
 import type { Total } from '../../limiter/plans/usage-periods.ts';
 import { parseTotal } from '../../limiter/plans/usage-periods.ts';
+import { middleOf, unitOf } from './period-selection.ts';
 
-/** The time in which a limit has stored usage. */
-interface Span extends Period {
-  readonly firstEnd: number;
-  readonly lastStart: number;
+/** The first and the last period in which a limit has stored usage. */
+interface Span {
+  readonly first: Period;
+  readonly last: Period;
 }
 
 /** The stored periods of all limits, as the list of one limit needs them. */
@@ -22,7 +23,7 @@ export class StoredLimits {
   readonly #totals = new Map<string, Total>();
   readonly #spans = new Map<string, Span>();
 
-  /** All names of limits are the names under which usage is stored. */
+  /** `listed` and `configured` are stored names, as `storedLimitName` returns them. */
   constructor(listed: string, configured: ReadonlySet<string>) {
     this.#listed = listed;
     this.#configured = configured;
@@ -33,15 +34,13 @@ export class StoredLimits {
     const total = parseTotal(name);
     if (total === undefined) return;
 
-    const { limit, start, end } = total;
+    const { limit } = total;
     if (limit === this.#listed) this.#totals.set(name, total);
 
-    const span = this.#spans.get(limit) ?? { start, end, firstEnd: end, lastStart: start };
+    const { first, last } = this.#spans.get(limit) ?? { first: total, last: total };
     this.#spans.set(limit, {
-      start: Math.min(span.start, start),
-      end: Math.max(span.end, end),
-      firstEnd: Math.min(span.firstEnd, end),
-      lastStart: Math.max(span.lastStart, start),
+      first: total.start < first.start ? total : first,
+      last: total.end > last.end ? total : last,
     });
   }
 
@@ -50,33 +49,34 @@ export class StoredLimits {
     return [...this.#totals.values()];
   }
 
-  /** Returns the other limits that are not configured, but have usage at any time or in `period`. */
+  /** Returns the other limits that are not configured, but have usage in `period`, or at all. */
   formerNames(period?: Period): string[] {
-    return this.#othersIn(period).filter((name) => !this.#configured.has(name));
-  }
-
-  /** Returns whether the listed limit may have usage under another name in this period. */
-  isSplitIn(period: Period): boolean {
-    const listed = this.#listed;
-    return this.#othersIn(period).some(
-      (other) => this.#mayReplace(listed, other) || this.#mayReplace(other, listed),
-    );
-  }
-
-  #othersIn(period: Period | undefined): string[] {
-    const overlaps = ({ start, end }: Period): boolean =>
-      period === undefined || (start < period.end && period.start < end);
-    return [...this.#spans]
-      .filter(([name, span]) => name !== this.#listed && overlaps(span))
+    const overlaps = ({ first, last }: Span): boolean =>
+      period === undefined || (first.start < period.end && period.start < last.end);
+    return this.#others()
+      .filter(([name, span]) => !this.#configured.has(name) && overlaps(span))
       .map(([name]) => name);
   }
 
-  /** Returns whether `former` is gone, and `later` has no usage before the last period of `former`. */
-  #mayReplace(later: string, former: string): boolean {
-    const span = this.#spans.get(former);
-    if (span === undefined || this.#configured.has(former)) return false;
+  /** Returns whether the listed limit may have usage under another name in this period. */
+  isSplitIn({ start, end }: Period): boolean {
+    const listed = this.#listed;
+    // The last period of a former limit goes on after the rename, but its later days have no usage.
+    return this.#others()
+      .filter(([, { first, last }]) => first.start < end && start < middleOf(last))
+      .some(([other]) => this.#mayReplace(listed, other) || this.#mayReplace(other, listed));
+  }
 
-    const firstEnd = this.#spans.get(later)?.firstEnd;
-    return firstEnd === undefined || firstEnd > span.lastStart;
+  #others(): [name: string, span: Span][] {
+    return [...this.#spans].filter(([name]) => name !== this.#listed);
+  }
+
+  /** Returns whether `former` is gone, and the periods of `later` continue its periods. */
+  #mayReplace(later: string, former: string): boolean {
+    const last = this.#spans.get(former)?.last;
+    if (last === undefined || this.#configured.has(former)) return false;
+
+    const first = this.#spans.get(later)?.first;
+    return first === undefined || (first.end > last.start && unitOf(first) === unitOf(last));
   }
 }

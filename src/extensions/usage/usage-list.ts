@@ -192,9 +192,8 @@ export class UsageList {
   }
 
   #gapsIn(completeness: UsageCompleteness): [name: string, gap: Gap][] {
-    const { periods, isSplit } = this.#contents;
-    return periods.flatMap((period) => {
-      const { name, start: from, end: to } = period;
+    return this.#contents.periods.flatMap((period) => {
+      const { name, start: from, end: to, isSplit } = period;
       const gap = isSplit ? { from, to } : completeness.gapIn(name, period);
       return gap === undefined ? [] : [[name, gap]];
     });

@@ -157,6 +157,19 @@ describe('exports of `last` bill each unit once', () => {
     assert.deepEqual(unitsOf(await shop.list('period=last')), [101]);
   });
 
+  it('if the former time zone is a whole day from another one', async () => {
+    await using shop = await startShop(calendarOf('mo Pacific/Pago_Pago').settings);
+    for (const time of ['2026-12-10', '2027-01-10']) {
+      shop.goTo(time);
+      await shop.use([{ units: 100 }]);
+    }
+    shop.change(calendarOf('mo UTC').settings);
+    await shop.use([{ units: 1 }]);
+
+    shop.goTo('2027-02-01T12:00Z');
+    assert.deepEqual(unitsOf(await shop.list('period=last')), [101]);
+  });
+
   it('if a former limit began its months on another day', async () => {
     await using shop = await startShop(calendarOf('mo UTC 2').settings);
     shop.goTo('2027-01-10');
@@ -333,6 +346,30 @@ describe('the usage list after a change', () => {
     for (const limit of ['removed', 'quota']) {
       assert.equal((await shop.list('', limit)).incompleteSince, undefined);
     }
+  });
+
+  it('is not marked in its first month if a daily limit was removed', async () => {
+    await using shop = await startShop();
+    shop.goTo('2026-12-20');
+    await shop.use([{}]);
+    shop.change(calendarOf('d').settings, 'daily');
+    await shop.use([{}]);
+    shop.change({});
+    assert.equal((await shop.list()).incompleteSince, undefined);
+  });
+
+  it('is not marked long after a rename because customers have their own first days', async () => {
+    await using shop = await startShop({ key: BY_API_KEY });
+    shop.goTo('2027-01-10');
+    await shop.use([{}], 9);
+    shop.change({ key: BY_API_KEY }, 'renamed');
+    for (const time of ['2027-01-11', '2027-02-11', '2027-03-11']) {
+      shop.goTo(time);
+      for (const firstDay of [1, 2, 9]) await shop.use([{}], firstDay);
+    }
+
+    shop.goTo('2027-04-01T00:05Z');
+    assert.equal((await shop.list('period=last', 'renamed')).incompleteSince, undefined);
   });
 
   it('refuses a script that still asks for a former name in later periods', async () => {
