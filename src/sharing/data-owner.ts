@@ -74,7 +74,10 @@ export function isSameInstance(a: DataOwner, b: DataOwner): boolean {
 export function isOnNeighborAddress(other: DataOwner, own: DataOwner): boolean {
   const [host, ownHost] = [hostOf(other), hostOf(own)];
   if (host === ownHost || isWildcard(ownHost)) return false;
-  return isLoopback(host) || machineAddresses().some((each) => each.host === host);
+
+  // A change between loopback and a network is more likely one instance that has gone public.
+  if (isLoopback(host) || isLoopback(ownHost)) return isLoopback(host) && isLoopback(ownHost);
+  return machineAddresses().some((each) => each.host === host);
 }
 
 function hostOf({ address }: DataOwner): string {

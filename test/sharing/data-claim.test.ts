@@ -101,6 +101,8 @@ describe('instances in one directory', () => {
     assert.deepEqual(await visit('b', 1, on(elsewhere[1])), ['a']);
     assert.deepEqual(await visit('c', 1, on('127.0.0.1')), ['a', 'b']);
     assert.deepEqual(await visit('d', 1, on('0.0.0.0')), ['a', 'b', 'c']);
+    assert.deepEqual(await visit('e', 1, on('127.0.0.1')), ['a', 'b', 'c', 'd']);
+    assert.deepEqual(await visit('f', 1, on(elsewhere[0])), ['a', 'b', 'c', 'd', 'e']);
     assert.deepEqual(readdirSync(directory), ['records-1']);
   });
 
