@@ -340,16 +340,41 @@ describe('a revocation that arrives together with the disconnect of its caller a
   }
 });
 
+describe('a late removal of an override that denies its key changes nothing', () => {
+  const path = '/v1/limits/per-client/overrides/203.0.113.7';
+  const headers = { 'content-type': 'application/json' };
+  const denial = { method: 'PUT', path, headers, body: '{"deny":true}' };
+
+  it('if its connection is older than the override', async (t) => {
+    await using running = await startAdminOnly({ records: new Records(systemClock) });
+    const client = await RawClient.open(t, running.port);
+    await running.call({ path });
+    assert.equal((await running.call(denial)).status, 200);
+
+    client.send(String(formatRequest({ port: running.port, method: 'DELETE', path })));
+    await client.closed();
+    assert.deepEqual((await running.call({ path })).json(), { deny: true });
+  });
+
+  it('if its caller has disconnected', async (t) => {
+    await using running = await startAdminOnly({ records: new Records(systemClock) });
+    assert.equal((await running.call(denial)).status, 200);
+
+    const client = await RawClient.open(t, running.port);
+    client.socket.end(formatRequest({ port: running.port, method: 'DELETE', path }));
+    await client.closed();
+    assert.deepEqual((await running.call({ path })).json(), { deny: true });
+  });
+});
+
 it('a removal does not deny that a record exists if the instance may lack it', async () => {
   const records = new Records(systemClock);
   await using running = await startAdminOnly({ records });
-  const synced = Promise.withResolvers<void>();
-  records.expectSync(synced.promise);
+  records.expectSync(new Promise(() => {}));
   const remove = () => running.call({ method: 'DELETE', path: '/v1/customers/unknown' });
 
   const { status, detail } = problemOf(await remove());
   assert.equal(status, 503);
   assert.match(String(detail), /the removal is stored/);
-  synced.resolve();
   assert.equal((await remove()).status, 404);
 });

@@ -8,7 +8,7 @@ import { formatRecordId } from './record-format.ts';
 import { hasExpired } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import { stopIfAbandoned } from './record-store.ts';
-import { isRevocation } from './revocation-rules.ts';
+import { isRevocation, revokes } from './revocation-rules.ts';
 
 /** How to change one record. */
 export interface RecordUpdate<Value extends RecordValue> {
@@ -45,6 +45,7 @@ export interface UpdateCaller {
 interface Attempt<Value extends RecordValue> extends UpdatedRecord<Value> {
   readonly update: RecordUpdate<Value>;
   readonly change: StoredChange;
+  readonly isRevoking: boolean;
 }
 
 /**
@@ -95,8 +96,9 @@ export class RecordUpdates {
     for (const update of updates) attempts.push(await this.#prepare(update, caller));
 
     for (let round = 1; attempts.length > 0; round++) {
-      const revokes = attempts.every(({ id, after }) => isRevocation(id, after, this.#clock));
-      const isAbandoned = revokes ? undefined : caller.isAbandoned;
+      const isAbandoned = attempts.every((each) => each.isRevoking)
+        ? undefined
+        : caller.isAbandoned;
       stopIfAbandoned(isAbandoned);
       const changes = attempts.map(({ change }) => change);
       const skipped = new Set(await this.#store.put(changes, isAbandoned));
@@ -134,15 +136,15 @@ export class RecordUpdates {
     const before = isValid ? (withoutBasis(stored) as Value) : undefined;
     const after = update.compute(before);
 
-    const revokes = isRevocation(id, after, clock);
-    if (!revokes && known && isRevocation(id, stored, clock)) await beforeEndOf?.(known);
+    const isRevoking = revokes(id, before, after, clock);
+    if (!isRevoking && known && isRevocation(id, stored, clock)) await beforeEndOf?.(known);
 
     const change: StoredChange = {
       ...this.#store.replica.changeOf(storedId, withBasis(update, after, known)),
       ...(!update.isUnconditional && { basedOn: knownVersion }),
-      ...(!revokes && requestedAt !== undefined && { requestedAt }),
+      ...(!isRevoking && requestedAt !== undefined && { requestedAt }),
     };
-    return { id, before, after, update, change };
+    return { id, before, after, update, change, isRevoking };
   }
 
   #hasValueOf({ change: { storedId, value } }: Attempt<RecordValue>): boolean {

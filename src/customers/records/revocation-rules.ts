@@ -9,7 +9,22 @@ import type { Listing, OverrideRecord, RecordId, RecordValue } from './record.ts
 export function isRevocation({ kind }: RecordId, value: RecordValue | null, clock: Clock): boolean {
   const isRemoved = value === null || endOf(value) <= clock.now();
   if (kind === 'block') return !isRemoved;
-  return isRemoved || (value as OverrideRecord).deny === true;
+  return isRemoved || denies(value);
+}
+
+/** Returns whether a change shuts a client out. The removal of a denial lets it in instead. */
+export function revokes(
+  id: RecordId,
+  before: RecordValue | undefined,
+  after: RecordValue | null,
+  clock: Clock,
+): boolean {
+  const endsDenial = denies(before) && (after === null || endOf(after) <= clock.now());
+  return isRevocation(id, after, clock) && !endsDenial;
+}
+
+function denies(value: RecordValue | null | undefined): boolean {
+  return (value as OverrideRecord | null | undefined)?.deny === true;
 }
 
 /** Returns whether a block ends later than another block. */
