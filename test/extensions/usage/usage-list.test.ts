@@ -84,7 +84,8 @@ describe('GET /v1/limits/{limit}/usage', () => {
     await using shop = await startShop();
     shop.goTo('2026-12-20');
     await shop.use([{}]);
-    shop.data.delete();
+    assert.equal((await shop.list()).incompleteSince, undefined);
+    shop.emptyRedis();
 
     const [, row] = await shop.csv();
     assert.match(String(row), /^"","","0",".+",".+","2026-12-.+","0","0","","","2026-12-20T.+"$/);

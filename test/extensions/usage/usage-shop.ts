@@ -59,8 +59,13 @@ export async function startShop(settings: object = {}, options: AdminOptions = {
   // Like a supervisor, the reader serves no requests, so a jump in time is not taken for a crash.
   const heartbeat = { isRunning: false, isServing: false, live: 1, carry: () => {} };
   const reader = usageOptions(redis);
-  // Its watermark expires in such a jump, which would look like a loss of data.
-  const watermarks = { fleetCall: () => reader.watermarks.fleetCall(), onFleetEvidence: () => {} };
+  // Its watermark expires in such a jump, so it is evidence only if a test has emptied Redis.
+  let isEmptied = false;
+  const watermarks: typeof reader.watermarks = {
+    fleetCall: () => reader.watermarks.fleetCall(),
+    onFleetEvidence: (listener) =>
+      reader.watermarks.onFleetEvidence((evidence) => isEmptied && listener(evidence)),
+  };
   const usage = new RedisUsage({ ...reader, heartbeat, watermarks });
   await usage.completeness();
   const admin = await startAdminOnly({ clock, records, usage, config: () => config, ...options });
@@ -76,6 +81,10 @@ export async function startShop(settings: object = {}, options: AdminOptions = {
     [Symbol.asyncDispose]: () => admin[Symbol.asyncDispose](),
     goTo(time: string | number): void {
       now = new Date(time).getTime();
+    },
+    emptyRedis(): void {
+      isEmptied = true;
+      data.delete();
     },
     change(next: object, name = 'quota'): void {
       config = configWith(name, next);
