@@ -196,7 +196,11 @@ function alreadyRegistered(client: string): ProblemError {
 }
 
 /** @throws ProblemError 400 if a field is invalid, or the record would disappear immediately */
-function checkNewFields(client: string, fields: Static<typeof Customer>, deps: AdminDeps): void {
+export function checkNewFields(
+  client: string,
+  fields: Static<typeof Customer>,
+  deps: AdminDeps,
+): void {
   checkFields(client, fields, deps.config());
   if (hasExpired(fields, deps.clock)) {
     throw invalid('expires is in the past', 'use a time in the future, or remove the customer');
@@ -208,7 +212,7 @@ function checkNewFields(client: string, fields: Static<typeof Customer>, deps: A
  * @throws ProblemError 400 if there is no such source by which a record can name a customer, or if
  *   the name is missing although an API key could be mistaken for a value of the first source
  */
-function sourceNamed(name: string | undefined, { customers = [] }: Config): KeySource {
+export function sourceNamed(name: string | undefined, { customers = [] }: Config): KeySource {
   const sources = customers.filter((source) => source.kind === 'ip' || identifiesClient(source));
   const [first] = sources;
   if (first === undefined) {
@@ -234,7 +238,7 @@ function sourceNamed(name: string | undefined, { customers = [] }: Config): KeyS
 }
 
 /** @throws ProblemError 400 if no request can have this key. The error does not contain the key. */
-function idOfKey(source: KeySource, key: string): string {
+export function idOfKey(source: KeySource, key: string): string {
   if (key === '') throw invalid('the key is empty');
   if (source.kind !== 'ip') return idOfValue(source, key);
 
