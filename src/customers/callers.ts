@@ -15,6 +15,7 @@ import type { Records } from './records/records.ts';
 
 /** Who sends a request, as far as the configuration and records identify it. */
 export interface Caller extends Identity {
+  /** The record of the customer, with the plan that it inherits from its team. */
   readonly customer: Customer | undefined;
   /**
    * The ID of the record in `customer`. It cannot be found again when a store has decided, because
@@ -314,9 +315,10 @@ export class Callers {
 
   /** Returns the first record of a customer that one of the request's IDs has. */
   #findCustomer(request: LimitedRequest, identity: Identity): FoundCustomer | undefined {
+    const { records } = this.#deps;
     for (const id of this.#customer(request, identity)) {
-      const record = this.#deps.records.ofClient('customer', id);
-      if (record !== undefined) return { id, record };
+      const record = records.ofClient('customer', id);
+      if (record !== undefined) return { id, record: records.withTeamPlan(record) };
     }
     return undefined;
   }
@@ -348,7 +350,8 @@ export function customerWith(
   // The key of another issuer's client, such as `jwt@partner:sub=42`, is already its ID.
   const isId = key.startsWith('jwt@') && key.includes('=');
   const client = parseClient(isId ? key : `${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
-  return 'value' in client ? records.ofClient('customer', client.value) : undefined;
+  const customer = 'value' in client ? records.ofClient('customer', client.value) : undefined;
+  return customer && records.withTeamPlan(customer);
 }
 
 function refuseAmbiguous(error: unknown): Caller {

@@ -7,8 +7,8 @@
  */
 import type { LimitConfig } from '../../config/config.ts';
 import { formatPart, formatSource, identifiesClient } from '../../config/key-sources.ts';
-import { TEAM_TAG } from '../../customers/key-owners.ts';
 import type { OverrideRecord } from '../../customers/records/record.ts';
+import { TEAM_TAG } from '../../customers/records/team-id.ts';
 import type { PlanLookup } from '../../limiter/plans/plan-selector.ts';
 import type { SearchMatch } from './search-schema.ts';
 

@@ -53,11 +53,19 @@ export interface StoredChange {
 
 const PREFIXES: Readonly<Record<RecordId['kind'], string>> = {
   customer: 'c:',
+  team: 't:',
+  rotation: 'r:',
   block: 'b:',
   exemption: 'e:',
   override: 'o:',
 };
-const CLIENT_KINDS: readonly ClientRecordKind[] = ['customer', 'block', 'exemption'];
+const CLIENT_KINDS: readonly ClientRecordKind[] = [
+  'customer',
+  'team',
+  'rotation',
+  'block',
+  'exemption',
+];
 
 /** Returns the stored ID of a record, such as `b:ip=203.0.113.7` or `o:per-client:partner`. */
 export function formatRecordId(id: RecordId): string {

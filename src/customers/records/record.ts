@@ -1,6 +1,7 @@
 /**
  * The types of records. A record is something that operators change at run time, through the admin
- * API: a customer, a blocked client, an exempt client, or an override of a limit for one key.
+ * API: a customer, a team, a blocked client, an exempt client, the rotation of a key, or an
+ * override of a limit for one key.
  */
 
 /** What the values of all records have in common. Values are JSON. */
@@ -25,6 +26,25 @@ export interface Customer extends RecordValue {
   readonly firstDay?: number;
 }
 
+/** The value of a team's record. */
+export interface Team extends RecordValue {
+  /** The name of the team. The ID of a long name contains only its hash. */
+  readonly name: string;
+  readonly label?: string;
+  /** The plan of the team's customers that name no plan of their own. */
+  readonly plan?: string;
+  /** The day on which months begin in the limits that count by team. */
+  readonly firstDay?: number;
+}
+
+/** The value of the record that replaces a customer's key with another key. */
+export interface Rotation extends RecordValue {
+  /** When the old key stops working, as a date and time in ISO 8601. */
+  readonly endsAt: string;
+  /** The ID of the new key. */
+  readonly successor: string;
+}
+
 /** The value of a block or an exemption. */
 export interface Listing extends RecordValue {
   readonly reason?: string;
@@ -42,6 +62,8 @@ export interface OverrideRecord extends RecordValue {
 /** The type of the value for each kind of record that is about a client. */
 export interface ClientRecordValues {
   readonly customer: Customer;
+  readonly team: Team;
+  readonly rotation: Rotation;
   readonly block: Listing;
   readonly exemption: Listing;
 }
@@ -70,5 +92,7 @@ export type RecordId = ClientRecordId | OverrideId;
 /** A record with its new value. The value `null` deletes the record. */
 export type RecordChange =
   | (ClientRecordId<'customer'> & { readonly value: Customer | null })
+  | (ClientRecordId<'team'> & { readonly value: Team | null })
+  | (ClientRecordId<'rotation'> & { readonly value: Rotation | null })
   | (ClientRecordId<'block' | 'exemption'> & { readonly value: Listing | null })
   | (OverrideId & { readonly value: OverrideRecord | null });

@@ -1,4 +1,4 @@
-/** Reads and changes records: customers, blocked and exempt clients, and overrides. */
+/** Reads and changes records: customers, teams, blocked and exempt clients, and overrides. */
 import type { Clock, Timer } from '../../base/clock.ts';
 import { withDeadline } from '../../base/clock.ts';
 import { PeerError, reasonOf, StoreError } from '../../base/errors.ts';
@@ -20,6 +20,7 @@ import type {
   RecordEnd,
   RecordId,
   RecordValue,
+  Team,
 } from './record.ts';
 import { withoutBasis } from './record-basis.ts';
 import type { RecordVersion } from './record-format.ts';
@@ -30,6 +31,7 @@ import type { RecordStore } from './record-store.ts';
 import { MemoryRecordStore, stopIfAbandoned } from './record-store.ts';
 import type { RecordUpdate, UpdateCaller, UpdatedRecord } from './record-updates.ts';
 import { RecordUpdates } from './record-updates.ts';
+import { teamId } from './team-id.ts';
 import { TeamIndex } from './team-index.ts';
 
 const SYNC_EVERY_MS = 500;
@@ -65,6 +67,8 @@ export class Records {
   /** The values by kind and client, so that a request does not have to build stored IDs. */
   readonly #clients: { [Kind in ClientRecordKind]: Map<string, ClientRecordValues[Kind]> } = {
     customer: new Map(),
+    team: new Map(),
+    rotation: new Map(),
     block: new Map(),
     exemption: new Map(),
   };
@@ -290,6 +294,25 @@ export class Records {
   /** Returns the record of a customer, even if it has expired. */
   customerEvenIfExpired(client: string): Customer | undefined {
     return this.#clients.customer.get(client);
+  }
+
+  /** Returns the record of the team with this name. */
+  teamNamed(name: string): Team | undefined {
+    return this.#clients.team.size === 0 ? undefined : this.ofClient('team', teamId(name));
+  }
+
+  /** Returns the IDs of the unexpired customers in the team with this name. */
+  membersOfTeam(name: string): string[] {
+    const members = this.#teamIndex().membersOf(name);
+    return members.filter((client) => this.ofClient('customer', client) !== undefined);
+  }
+
+  /** Returns a customer with the plan of its team, unless it names a plan of its own. */
+  withTeamPlan(customer: Customer): Customer {
+    if (customer.plan !== undefined || customer.team === undefined) return customer;
+
+    const plan = this.teamNamed(customer.team)?.plan;
+    return plan === undefined ? customer : { ...customer, plan };
   }
 
   /**

@@ -1,7 +1,7 @@
 /** Finds the plans in a team, without a search of all customers or of all members of the team. */
 import { hashLong } from '../../request/keys/key-hash.ts';
-import { escapeValue } from '../../request/keys/key-text.ts';
 import type { Customer } from './record.ts';
+import { teamKey } from './team-id.ts';
 
 /** The clients of one team by the name of their plan, which is `undefined` if they have none. */
 type Members = Map<string | undefined, Set<string>>;
@@ -14,21 +14,27 @@ export class TeamIndex {
   add(client: string, { team, plan }: Customer): void {
     if (team === undefined) return;
 
-    const members: Members = this.#teams.get(idOf(team)) ?? new Map();
+    const members: Members = this.#teams.get(teamKey(team)) ?? new Map();
     const clients = members.get(plan) ?? new Set();
     members.set(plan, clients.add(client));
-    this.#teams.set(idOf(team), members);
+    this.#teams.set(teamKey(team), members);
   }
 
   /** Removes a customer that was added with this record. */
   remove(client: string, { team, plan }: Customer): void {
     if (team === undefined) return;
 
-    const members = this.#teams.get(idOf(team));
+    const members = this.#teams.get(teamKey(team));
     const clients = members?.get(plan);
     clients?.delete(client);
     if (clients?.size === 0) members?.delete(plan);
-    if (members?.size === 0) this.#teams.delete(idOf(team));
+    if (members?.size === 0) this.#teams.delete(teamKey(team));
+  }
+
+  /** Returns the IDs of all members of the team with this name. */
+  membersOf(name: string): string[] {
+    const byPlan = this.#teams.get(teamKey(name))?.values() ?? [];
+    return [...byPlan].flatMap((clients) => [...clients]);
   }
 
   /**
@@ -51,9 +57,4 @@ export class TeamIndex {
     const members = [...(this.#teams.get(hashLong(team)) ?? [])];
     return members.filter(([, clients]) => clients.values().some(isValid)).map(([plan]) => plan);
   }
-}
-
-/** Returns the ID of the key that `customer:team` gives a team. */
-function idOf(team: string): string {
-  return hashLong(escapeValue(team));
 }
