@@ -19,8 +19,8 @@ const WIDEST_IPV6_PREFIX = 32;
 const HUGE_IPV4_PREFIX = 8;
 const HUGE_IPV6_PREFIX = 16;
 
-/** The kinds of IDs that name one client in every configuration. */
-const ALWAYS_ONE_CLIENT = /^(?:credential|certificate|jwt(?:@[^:]+)?:sub)$/;
+/** The kinds of IDs that name one client or one team in every configuration. */
+const ALWAYS_ONE_CLIENT = /^(?:credential|certificate|customer:team|jwt(?:@[^:]+)?:sub)$/;
 
 /**
  * Returns why a block needs the scope `all`, or undefined if the scope `block` is enough.

@@ -127,8 +127,11 @@ export function scopesOf({ scopes = ['all'] }: FastifyContextConfig): readonly A
   return scopes;
 }
 
+/** What a check of scopes needs to know about a request. */
+export type ScopedRequest = Pick<FastifyRequest, 'by' | 'may' | 'method' | 'routeOptions'>;
+
 /** Returns whether a request has `all`, or one of the scopes. */
-export function hasScope({ may }: FastifyRequest, scopes: readonly AdminScope[]): boolean {
+export function hasScope({ may }: ScopedRequest, scopes: readonly AdminScope[]): boolean {
   return may.some((scope) => scope === 'all' || scopes.includes(scope));
 }
 
@@ -139,7 +142,7 @@ export function hasScope({ may }: FastifyRequest, scopes: readonly AdminScope[])
  * @throws ProblemError 403 that names the missing scope
  */
 export function requireScope(
-  request: FastifyRequest,
+  request: ScopedRequest,
   scopes: readonly AdminScope[],
   logger: Logger,
   because?: string,

@@ -12,12 +12,15 @@ import type { RecordUpdate, UpdatedRecord } from '../customers/records/record-up
 import { isRevocation } from '../customers/records/revocation-rules.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import { guardBlockedTeams } from './blocked-teams.ts';
+import type { ScopedRequest } from './guard.ts';
 import { orUnavailable, RedirectError } from './problems.ts';
 import type { Outcome } from './record-api.ts';
 import { logAndSave, outdatedRecords, watchCaller } from './record-api.ts';
 
 /** What a change needs to know about its request. */
-export type ChangeRequest = Pick<FastifyRequest, 'by' | 'headers' | 'server' | 'socket' | 'url'>;
+export type ChangeRequest = ScopedRequest &
+  Pick<FastifyRequest, 'headers' | 'server' | 'socket' | 'url'>;
 
 /** The result of {@link confirmChanges}. */
 interface Confirmation {
@@ -69,7 +72,8 @@ export async function storeChange<Value extends RecordValue>(
 
 /**
  * Stores changes of different records. {@link confirmChanges} must follow.
- * @throws ProblemError 307 if the request may be late, and 503 if the store is unreachable
+ * @throws ProblemError 307 if the request may be late, 403 if a key would leave a blocked team
+ *   without the scope `block`, and 503 if the store is unreachable
  */
 export async function storeChanges<Value extends RecordValue>(
   request: ChangeRequest,
@@ -77,7 +81,8 @@ export async function storeChanges<Value extends RecordValue>(
   deps: AdminDeps,
 ): Promise<UpdatedRecord<Value>[]> {
   const { socket, server } = request;
-  const updated = deps.records.update(updates, {
+  const guarded = await guardBlockedTeams(request, updates, deps);
+  const updated = deps.records.update(guarded, {
     isAbandoned: await watchCaller(request, deps),
     requestedAt: server.lateRequests.acceptedAt(socket),
     async beforeEndOf(revocation) {
