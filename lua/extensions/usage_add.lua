@@ -5,8 +5,8 @@ number is stored with the units. A batch therefore counts once, however often it
 KEYS[1]  sorted set of key IDs by units. The score of the member `process <name>` is the number of
          the last batch of that process.
 KEYS[2]  sorted set of the sets that have usage, by their expiry in Unix ms. Its members are
-         `<period>`, `estimates <period>` and `models <period>`. The sets have no TTL, see
-         usage-retention.ts.
+         `<period>`, `estimates <period>`, `models <period>` and `adjusted <period>`. The sets have
+         no TTL, see usage-retention.ts.
 KEYS[3]  sorted set of losses, see usage_watch.lua
 KEYS[4]  sorted set of estimates, with the members `estimatedUnits <key>` and
          `estimatedRequests <key>`
@@ -29,6 +29,7 @@ then for each entry:
 Reply    the number of the last stored batch. Nothing is added unless that number was ARGV[5].
 ]]
 --- @include "remove_ttl"
+--- @include "mark_lost_usage"
 
 local FIRST_ENTRY_ARGUMENT = 7
 local ARGUMENTS_PER_ENTRY = 5
@@ -55,10 +56,8 @@ end
 
 -- Call it before an empty set gets an entry. If the set is listed, it was evicted or deleted.
 local function mark_if_listed(listed_as)
-  local loss = 'period ' .. period
-  local was_listed = redis.call('ZSCORE', periods_key, listed_as)
-  if was_listed and not redis.call('ZSCORE', losses_key, loss) then
-    redis.call('ZADD', losses_key, now, loss)
+  if redis.call('ZSCORE', periods_key, listed_as) then
+    mark_lost_usage(losses_key, period, now)
   end
 end
 

@@ -17,6 +17,8 @@ loss if no process was live, or if a process is still pending at the deadline.
 KEYS[1]  sorted set of live processes by the server's time of their last call; 0 while pending
 KEYS[2]  sorted set of losses by the time at which they were noticed. The member `period <name>`
          affects one period; `between <from> <to>` affects what was written between two times.
+         `acknowledged <name> <loss>` ends a loss for one period. A later loss of that period is
+         `period <number> <name>`, with a number from 2. Older versions keep and ignore both.
 KEYS[3]  time since which this Redis holds usage
 KEYS[4]  sorted set with one member: the run ID of the server at the last call, followed by 1 with
          AOF and by 0 without. Its score is the time of that call.
