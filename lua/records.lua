@@ -36,6 +36,7 @@ local ASSIGN_VERSION = 0
 local REMOVE = ''
 local DELETED = 'null'
 local BLOCK_PREFIX = 'b:'
+local ROTATION_PREFIX = 'r:'
 local NEWER = 'newer'
 local FIRST_WRITE = 8
 local ARGUMENTS_PER_WRITE = 4
@@ -175,8 +176,9 @@ local function write_record(id, version, value, replaces_up_to)
   end
 
   -- A full Redis accepts this write, and then all other writes of the script. Of the new records,
-  -- only blocks and deletions get this exception, so that an import cannot exceed the memory.
-  local is_revocation = value == DELETED or string.sub(id, 1, #BLOCK_PREFIX) == BLOCK_PREFIX
+  -- only revocations get this exception, so that an import cannot exceed the memory.
+  local prefix = string.sub(id, 1, #BLOCK_PREFIX)
+  local is_revocation = value == DELETED or prefix == BLOCK_PREFIX or prefix == ROTATION_PREFIX
   if old_member ~= nil or value == REMOVE or is_revocation then
     redis.call('ZREM', ids_key, id)
   end

@@ -12,6 +12,7 @@ import { listReadersOf } from './list-readers.ts';
 import type { MissingClaimLog } from './missing-claim-log.ts';
 import type { Customer, RecordEnd } from './records/record.ts';
 import type { Records } from './records/records.ts';
+import { isRetired, successorsOf } from './rotations.ts';
 
 /** Who sends a request, as far as the configuration and records identify it. */
 export interface Caller extends Identity {
@@ -36,6 +37,8 @@ export interface Caller extends Identity {
 export type CallerRefusal =
   // A permanent block has no end.
   | { readonly kind: 'blocked'; readonly end?: RecordEnd }
+  // The key has been rotated, and its grace period has ended.
+  | { readonly kind: 'rotated' }
   | { readonly kind: 'invalid-token'; readonly problem: string }
   // The route requires a customer, and the caller has no record.
   | { readonly kind: 'unknown-customer' }
@@ -51,6 +54,9 @@ export type CallerRefusal =
   | { readonly kind: 'ambiguous'; readonly detail: string }
   // A bug has interrupted the search.
   | { readonly kind: 'unidentified' };
+
+/** The remaining time of a refusal without an end. */
+const PERMANENT = Number.POSITIVE_INFINITY;
 
 /** A caller about whom nothing is known. */
 export const ANONYMOUS: Caller = {
@@ -80,6 +86,8 @@ export interface CallerNeeds {
   readonly awaitsCustomer: boolean;
   /** Callers without the record of a customer are turned away. */
   readonly requiresCustomer: boolean;
+  /** The upstream learns who the customer is, so a customer must not pass as unknown. */
+  readonly namesCustomer?: boolean;
 }
 
 export interface CallersDeps {
@@ -112,7 +120,7 @@ export class Callers {
   readonly #hasCustomersInToken: boolean;
   /** The clients that the configuration blocks and exempts. */
   readonly #listed: readonly ListedClient[];
-  readonly #listedIds: Readonly<Record<ListedClient['kind'], ReadonlySet<string>>>;
+  readonly #listedIds: Readonly<Record<'block' | 'exemption', ReadonlySet<string>>>;
   /** Whether `block` or `exempt` names a file of IP addresses. */
   readonly #hasFiles: boolean;
   /** The readers, and the examples of listed clients for which they were created. */
@@ -164,7 +172,7 @@ export class Callers {
 
   /** Whether {@link find} can identify or deny a caller. Otherwise, requests need no search. */
   isNeeded(needs: CallerNeeds): boolean {
-    if (needs.requiresCustomer || this.#hasFiles) return true;
+    if (needs.requiresCustomer || needs.namesCustomer || this.#hasFiles) return true;
 
     const { records, tokens } = this.#deps;
     const listed = records.size + this.#listed.length;
@@ -197,12 +205,13 @@ export class Callers {
   }
 
   /**
-   * Whether `block` or a record lists the client of a request. Files of addresses are not searched.
+   * Whether `block`, a block or a rotation shuts out the client of a request. Files of addresses
+   * are not searched.
    *
    * @throws AmbiguousField
    */
   listsAsBlocked(request: LimitedRequest, identity: Identity): boolean {
-    return this.#isListed('block', this.#readers.blocked, request, identity);
+    return this.#refusalOfBlocked(this.#readers.blocked, request, identity) !== undefined;
   }
 
   /** @throws AmbiguousField */
@@ -240,19 +249,20 @@ export class Callers {
       const refusal: CallerRefusal = { kind: 'blocked' };
       return { claims, customer, customerId, isExempt: false, refusal };
     }
-    if (this.#isListed('block', blocked, request, identity)) {
-      const refusal = this.#refusalOfBlocked(request, identity);
-      return { claims, customer, customerId, isExempt: false, refusal };
+    const block = this.#refusalOfBlocked(blocked, request, identity);
+    if (block !== undefined) {
+      return { claims, customer, customerId, isExempt: false, refusal: block };
     }
 
-    const isExempt =
-      files?.isExempt(request.clientIp) || this.#isListed('exemption', exempt, request, identity);
+    const isExempt = files?.isExempt(request.clientIp) || this.#isExempt(exempt, request, identity);
     if (token === 'abandoned') {
       const refusal: CallerRefusal = { kind: 'abandoned' };
       return { claims, customer, customerId, isExempt, refusal };
     }
 
-    const isStranger = needs.requiresCustomer && customer === undefined;
+    const isStranger =
+      customer === undefined &&
+      (needs.requiresCustomer || this.#mayBeUnloadedCustomer(request, identity, needs));
     const refusal = isStranger ? this.#refusalOfStranger(token) : this.#refusalOf(token, needs);
     const caller = { claims, customer, customerId, isExempt, refusal };
     if (token === 'unavailable') return { ...caller, skipsToken: true };
@@ -260,27 +270,53 @@ export class Callers {
     return { ...caller, hasKeyInOptions: this.#hasCustomerHeader(request) };
   }
 
+  /** Whether the upstream would be told "unknown" only because records are not loaded yet. */
+  #mayBeUnloadedCustomer(request: LimitedRequest, identity: Identity, needs: CallerNeeds): boolean {
+    if (!needs.namesCustomer || !this.#deps.records.awaitsFirstSync) return false;
+    return this.#customer(request, identity).length > 0;
+  }
+
   #hasCustomerHeader(request: LimitedRequest): boolean {
     return this.#customerHeaders.some((name) => request.header(name));
   }
 
-  /** An address and its network can both be blocked. The block that ends last counts. */
-  #refusalOfBlocked(request: LimitedRequest, identity: Identity): CallerRefusal {
-    const { records } = this.#deps;
-    let last: RecordEnd | undefined;
-    for (const read of this.#readers.blocked) {
+  /** Returns why the client of a request is shut out, or `undefined` if it is not. */
+  #refusalOfBlocked(
+    readers: readonly ClientReader[],
+    request: LimitedRequest,
+    identity: Identity,
+  ): CallerRefusal | undefined {
+    let refusal: CallerRefusal | undefined;
+    for (const read of readers) {
       for (const client of read(request, identity)) {
-        if (this.#listedIds.block.has(client)) return { kind: 'blocked' };
-
-        const block = records.ofClient('block', client);
-        if (block === undefined) continue;
-
-        const end = records.endOf(block);
-        if (end === undefined) return { kind: 'blocked' };
-        if (last === undefined || end.remainingMs > last.remainingMs) last = end;
+        refusal = longerOf(refusal, this.#refusalOfClient(client));
+        if (refusal !== undefined && remainingMsOf(refusal) === PERMANENT) return refusal;
       }
     }
-    return { kind: 'blocked', ...(last && { end: last }) };
+    return refusal;
+  }
+
+  /** During its grace period, a rotated key shares the blocks of the keys that have replaced it. */
+  #refusalOfClient(client: string): CallerRefusal | undefined {
+    const { records } = this.#deps;
+    const own = this.#blockOf(client);
+    if (records.ofClient('rotation', client) === undefined) return own;
+    if (isRetired(client, records)) return { kind: 'rotated' };
+
+    const inherited = successorsOf(client, records).map((each) => this.#blockOf(each));
+    return inherited.reduce(longerOf, own);
+  }
+
+  /** Returns the refusal of a client that the configuration or a record blocks. */
+  #blockOf(client: string): CallerRefusal | undefined {
+    if (this.#listedIds.block.has(client)) return { kind: 'blocked' };
+
+    const { records } = this.#deps;
+    const block = records.ofClient('block', client);
+    if (block === undefined) return undefined;
+
+    const end = records.endOf(block);
+    return { kind: 'blocked', ...(end && { end }) };
   }
 
   /** Explains why a caller is not a known customer. A 401 would make a real customer give up. */
@@ -323,21 +359,33 @@ export class Callers {
     return undefined;
   }
 
-  /** Returns whether the configuration or a record has the client of a request in this list. */
-  #isListed(
-    list: ListedClient['kind'],
+  /** Returns whether the configuration or a record exempts the client of a request. */
+  #isExempt(
     readers: readonly ClientReader[],
     request: LimitedRequest,
     identity: Identity,
   ): boolean {
     for (const read of readers) {
       for (const client of read(request, identity)) {
-        if (this.#listedIds[list].has(client)) return true;
-        if (this.#deps.records.ofClient(list, client) !== undefined) return true;
+        if (this.#listedIds.exemption.has(client)) return true;
+        if (this.#deps.records.ofClient('exemption', client) !== undefined) return true;
       }
     }
     return false;
   }
+}
+
+/** An address and its network can both be blocked. The block that ends last counts. */
+function longerOf(
+  a: CallerRefusal | undefined,
+  b: CallerRefusal | undefined,
+): CallerRefusal | undefined {
+  if (a === undefined || b === undefined) return a ?? b;
+  return remainingMsOf(b) > remainingMsOf(a) ? b : a;
+}
+
+function remainingMsOf(refusal: CallerRefusal): number {
+  return (refusal.kind === 'blocked' ? refusal.end?.remainingMs : undefined) ?? PERMANENT;
 }
 
 /** The record of the customer with this key of a limit. */
@@ -347,11 +395,28 @@ export function customerWith(
   records: Records,
 ): Customer | undefined {
   if (records.size === 0) return undefined;
+
+  const client = clientWith(key, limit);
+  const customer = client === undefined ? undefined : records.ofClient('customer', client);
+  return customer && records.withTeamPlan(customer);
+}
+
+/** Returns whether the key of a limit is a customer's key that {@link isRetired}. */
+export function isRetiredKey(key: string, limit: LimitConfig, records: Records): boolean {
+  if (records.size === 0) return false;
+  const [anyRotated] = records.clientsWith('rotation');
+  if (anyRotated === undefined) return false;
+
+  const client = clientWith(key, limit);
+  return client !== undefined && isRetired(client, records);
+}
+
+/** Returns the ID of the client that the key of a limit stands for. */
+function clientWith(key: string, limit: LimitConfig): string | undefined {
   // The key of another issuer's client, such as `jwt@partner:sub=42`, is already its ID.
   const isId = key.startsWith('jwt@') && key.includes('=');
   const client = parseClient(isId ? key : `${formatPart(limit.key.flat().slice(0, 1))}=${key}`);
-  const customer = 'value' in client ? records.ofClient('customer', client.value) : undefined;
-  return customer && records.withTeamPlan(customer);
+  return 'value' in client ? client.value : undefined;
 }
 
 function refuseAmbiguous(error: unknown): Caller {

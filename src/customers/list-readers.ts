@@ -9,8 +9,8 @@ import { isPatternId, kindOfClient, patternReader, readerLike } from './client-i
 import type { ClientRecordId, RecordId } from './records/record.ts';
 import type { Records } from './records/records.ts';
 
-/** A client that is blocked or exempt. */
-export type ListedClient = ClientRecordId<'block' | 'exemption'>;
+/** A client that is blocked or exempt, or whose key has been rotated. */
+export type ListedClient = ClientRecordId<'block' | 'rotation' | 'exemption'>;
 
 /** How to find the blocked and the exempt clients in a request. */
 export interface ListReaders {
@@ -26,7 +26,10 @@ export interface ListReaders {
 
 /** Creates one reader for each kind of client, such as `credential` or `ip/24`, in each list. */
 export function listReadersOf(listed: readonly ListedClient[]): ListReaders {
-  const blocks = listed.filter(({ kind }) => kind === 'block');
+  // A rotated key is searched for wherever a blocked key is.
+  const blocks = listed
+    .filter(({ kind }) => kind !== 'exemption')
+    .map(({ client }): ListedClient => ({ kind: 'block', client }));
   const blocked = readersByKind(blocks.filter(({ client }) => !isPatternId(client)));
   const patterns = blocks.map(({ client }) => client).filter(isPatternId);
   if (patterns.length > 0) blocked.set('patterns', patternReader(patterns));
@@ -89,7 +92,7 @@ export class ListedKinds {
 
   constructor(records: Records) {
     this.#records = records;
-    for (const kind of ['block', 'exemption'] as const) {
+    for (const kind of ['block', 'rotation', 'exemption'] as const) {
       for (const client of records.clientsWith(kind)) this.#update({ kind, client });
     }
     records.onChange((changed) => this.#update(changed));
@@ -127,7 +130,7 @@ export class ListedKinds {
 
   /** Adds or removes the client of a record that has changed. */
   #update(id: RecordId): void {
-    if (id.kind !== 'block' && id.kind !== 'exemption') return;
+    if (id.kind !== 'block' && id.kind !== 'rotation' && id.kind !== 'exemption') return;
 
     const name = `${id.kind} ${kindOfClient(id.client)}`;
     const group = this.#groups.get(name);

@@ -3,7 +3,7 @@
  *
  * Identifying the request again would be wrong. A WebSocket outlives its token, and a customer that
  * expires may finish its calls, so any unrelated change would end honest streams. Only two findings
- * count: a block covers the client, or an operator has deleted its customer.
+ * count: a block or a rotation shuts out the client, or an operator has deleted its customer.
  */
 import type { AddressFiles } from '../base/network/address-files.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
@@ -12,6 +12,7 @@ import { unambiguousVariantsOf } from '../request/unambiguous-variants.ts';
 import type { Caller, Callers } from './callers.ts';
 import type { JwtVerifier } from './jwt-verifier.ts';
 import type { Records } from './records/records.ts';
+import { shutsOut } from './records/revocation-rules.ts';
 
 /** Where revocations come from. The functions return the parts of the active configuration. */
 export interface RevocationsDeps {
@@ -30,11 +31,11 @@ export class Revocations {
     this.#deps = deps;
   }
 
-  /** Calls `listener` for each record that blocks a client or deletes a customer. */
+  /** Calls `listener` for each record that blocks a client, rotates a key or deletes a customer. */
   onRecord(listener: () => void): void {
     const { records } = this.#deps;
     records.onChange((id) => {
-      if (id.kind === 'block' && records.read(id) !== undefined) listener();
+      if (shutsOut(id.kind) && records.read(id) !== undefined) listener();
       if (id.kind === 'customer' && records.isDeleted(id)) listener();
     });
   }

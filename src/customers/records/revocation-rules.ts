@@ -1,14 +1,22 @@
 /** Which changes of records shut a client out, and which changes let it in again. */
 import type { Clock } from '../../base/clock.ts';
-import type { Listing, OverrideRecord, RecordId, RecordValue } from './record.ts';
+import type { Listing, OverrideRecord, RecordId, RecordValue, Rotation } from './record.ts';
 
 /**
- * Returns whether a value is a revocation: a block, an override that denies its key, or the removal
- * of any record other than a block. An `expires` in the past also removes a record.
+ * Returns whether each record of a kind shuts its client out. A rotation does so even during its
+ * grace period: if it were lost, the old key would stay valid permanently.
+ */
+export function shutsOut(kind: RecordId['kind'] | undefined): boolean {
+  return kind === 'block' || kind === 'rotation';
+}
+
+/**
+ * Returns whether a value is a revocation: a block, a rotation, an override that denies its key, or
+ * the removal of any other record. An `expires` in the past also removes a record.
  */
 export function isRevocation({ kind }: RecordId, value: RecordValue | null, clock: Clock): boolean {
   const isRemoved = value === null || endOf(value) <= clock.now();
-  if (kind === 'block') return !isRemoved;
+  if (shutsOut(kind)) return !isRemoved;
   return isRemoved || denies(value);
 }
 
@@ -30,6 +38,16 @@ function denies(value: RecordValue | null | undefined): boolean {
 /** Returns whether a block ends later than another block. */
 export function isLonger(block: Listing, other: Listing): boolean {
   return endOf(block) > endOf(other);
+}
+
+/** Returns whether a block ends later than another block, or a rotation earlier than another. */
+export function isStricter(value: RecordValue, other: RecordValue): boolean {
+  if (!isRotation(value) || !isRotation(other)) return isLonger(value, other);
+  return Date.parse(value.endsAt) < Date.parse(other.endsAt);
+}
+
+function isRotation(value: RecordValue): value is Rotation {
+  return 'endsAt' in value;
 }
 
 function endOf({ expires }: RecordValue): number {

@@ -164,6 +164,12 @@ export function keyBlocked(end: RecordEnd | undefined, limit?: string): Stopped 
   return stopped(response, ['Retry-After', String(retrySeconds(remainingMs))]);
 }
 
+/** Creates the 403 for a key that has been rotated, and whose grace period has ended. */
+export function keyRotated(): Stopped {
+  const type = { type: 'about:blank', title: 'Forbidden' };
+  return stopped(problem(403, type, 'This key has been replaced by a new key.', {}));
+}
+
 /**
  * Creates the 401 for a request with an invalid token.
  *
