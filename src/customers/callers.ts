@@ -13,6 +13,8 @@ import type { MissingClaimLog } from './missing-claim-log.ts';
 import type { Customer, RecordEnd } from './records/record.ts';
 import type { Records } from './records/records.ts';
 import { isRetired, successorsOf } from './rotations.ts';
+import type { TeamSearch } from './team-blocks.ts';
+import { blockedTeamOf, teamIdOf, teamSearchOf } from './team-blocks.ts';
 
 /** Who sends a request, as far as the configuration and records identify it. */
 export interface Caller extends Identity {
@@ -107,6 +109,8 @@ interface FoundCustomer {
 /** Identifies the senders of requests. */
 export class Callers {
   readonly #deps: CallersDeps;
+  readonly #config: Pick<Config, 'block'>;
+  readonly #teams: TeamSearch;
   /**
    * The IDs of the first source that a request has. With all of them, a client could add a
    * credential for its plan.
@@ -134,6 +138,8 @@ export class Callers {
   ) {
     const { block, exempt, customers = [], addressFiles } = config;
     this.#deps = deps;
+    this.#config = config;
+    this.#teams = teamSearchOf(customers, deps.records);
     this.#hasFiles = addressFiles.block.length + addressFiles.exempt.length > 0;
     const readers = customers.map((source) => clientReader(source));
     this.#customerHeaders = customers.flatMap((source) =>
@@ -165,7 +171,8 @@ export class Callers {
   get #readers(): ListReaders {
     const examples = this.#deps.listedKinds.examples();
     if (this.#cached?.examples !== examples) {
-      this.#cached = { examples, readers: listReadersOf([...this.#listed, ...examples]) };
+      const readers = listReadersOf([...this.#listed, ...examples], this.#teams);
+      this.#cached = { examples, readers };
     }
     return this.#cached.readers;
   }
@@ -212,6 +219,11 @@ export class Callers {
    */
   listsAsBlocked(request: LimitedRequest, identity: Identity): boolean {
     return this.#refusalOfBlocked(this.#readers.blocked, request, identity) !== undefined;
+  }
+
+  /** Whether the customer with this ID belongs to a blocked team. */
+  isInBlockedTeam(client: string): boolean {
+    return blockedTeamOf(client, this.#deps.records, this.#config) !== undefined;
   }
 
   /** @throws AmbiguousField */
@@ -303,8 +315,9 @@ export class Callers {
     if (records.ofClient('rotation', client) === undefined) return own;
     if (isRetired(client, records)) return { kind: 'rotated' };
 
-    const inherited = successorsOf(client, records).map((each) => this.#blockOf(each));
-    return inherited.reduce(longerOf, own);
+    const successors = successorsOf(client, records);
+    const teams = successors.flatMap((each) => teamIdOf(each, records) ?? []);
+    return [...successors, ...teams].map((each) => this.#blockOf(each)).reduce(longerOf, own);
   }
 
   /** Returns the refusal of a client that the configuration or a record blocks. */

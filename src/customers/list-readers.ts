@@ -8,6 +8,8 @@ import type { ClientReader } from './client-id.ts';
 import { isPatternId, kindOfClient, patternReader, readerLike } from './client-id.ts';
 import type { ClientRecordId, RecordId } from './records/record.ts';
 import type { Records } from './records/records.ts';
+import type { TeamSearch } from './team-blocks.ts';
+import { TEAM_KIND } from './team-blocks.ts';
 
 /** A client that is blocked or exempt, or whose key has been rotated. */
 export type ListedClient = ClientRecordId<'block' | 'rotation' | 'exemption'>;
@@ -25,7 +27,7 @@ export interface ListReaders {
 }
 
 /** Creates one reader for each kind of client, such as `credential` or `ip/24`, in each list. */
-export function listReadersOf(listed: readonly ListedClient[]): ListReaders {
+export function listReadersOf(listed: readonly ListedClient[], teams: TeamSearch): ListReaders {
   // A rotated key is searched for wherever a blocked key is.
   const blocks = listed
     .filter(({ kind }) => kind !== 'exemption')
@@ -34,15 +36,20 @@ export function listReadersOf(listed: readonly ListedClient[]): ListReaders {
   const patterns = blocks.map(({ client }) => client).filter(isPatternId);
   if (patterns.length > 0) blocked.set('patterns', patternReader(patterns));
 
+  // A blocked team is found by its keys, so the request is searched as if they were blocked.
+  const blocksTeams = blocked.has(TEAM_KIND);
+  if (blocksTeams) blocked.set(TEAM_KIND, teams.read);
+  const blockedKinds = [...blocked.keys(), ...(blocksTeams ? teams.kinds : [])];
+
   const exempt = readersByKind(listed.filter(({ kind }) => kind === 'exemption'));
-  const kinds = [...blocked.keys(), ...exempt.keys()];
+  const kinds = [...blockedKinds, ...exempt.keys()];
   const isClaim = (kind: string): boolean => /^jwt[:@]/.test(kind);
 
   return {
     blocked: [...blocked.values()],
     exempt: Array.from(exempt, ([kind, read]) => exemptionReader(kind, read)),
     needsToken: kinds.some(isClaim),
-    blocksTokens: [...blocked.keys()].some(isClaim),
+    blocksTokens: blockedKinds.some(isClaim),
     hasCredentials: kinds.includes('credential'),
   };
 }

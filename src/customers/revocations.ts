@@ -31,12 +31,16 @@ export class Revocations {
     this.#deps = deps;
   }
 
-  /** Calls `listener` for each record that blocks a client, rotates a key or deletes a customer. */
+  /**
+   * Calls `listener` for each record that blocks a client, rotates a key, deletes a customer, or
+   * puts a customer into a blocked team.
+   */
   onRecord(listener: () => void): void {
-    const { records } = this.#deps;
+    const { records, callers } = this.#deps;
     records.onChange((id) => {
       if (shutsOut(id.kind) && records.read(id) !== undefined) listener();
-      if (id.kind === 'customer' && records.isDeleted(id)) listener();
+      if (id.kind !== 'customer') return;
+      if (records.isDeleted(id) || callers()?.isInBlockedTeam(id.client)) listener();
     });
   }
 

@@ -3,12 +3,14 @@ import { test } from 'node:test';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { ListedKinds, listReadersOf } from '../../src/customers/list-readers.ts';
 import { Records } from '../../src/customers/records/records.ts';
+import { teamSearchOf } from '../../src/customers/team-blocks.ts';
 
 test('the search for a kind of client ends when its last record has expired', async () => {
   const clock = new VirtualClock();
   const records = new Records(clock);
   const kinds = new ListedKinds(records);
-  const blocksTokens = (): boolean => listReadersOf(kinds.examples()).blocksTokens;
+  const teams = teamSearchOf([], records);
+  const blocksTokens = (): boolean => listReadersOf(kinds.examples(), teams).blocksTokens;
   const expiringIn = (ms: number) => ({ expires: new Date(clock.now() + ms).toISOString() });
 
   await records.put([
