@@ -8,8 +8,9 @@ import { hasTrustedProxies } from '../config/config.ts';
 import { separateIssuersOf } from '../config/issuers.ts';
 import { formatPart, KEY_SOURCES, readSource } from '../config/key-sources.ts';
 import { isReadFrom } from '../customers/client-id.ts';
-import type { ClientRecordId, Customer, RecordChange } from '../customers/records/record.ts';
+import type { ClientRecordId, Customer, RecordChange, Team } from '../customers/records/record.ts';
 import { hasExpired } from '../customers/records/record-replica.ts';
+import { countsByTeam, usesFirstDayOfTeam } from '../limiter/plans/team-months.ts';
 import { usageUnitOf } from '../limiter/plans/usage-periods.ts';
 
 /** Returns why a change sets a record or a field without effect, or `undefined` if it does not. */
@@ -21,6 +22,7 @@ export function whyWithoutEffect(
   if (change.value === null) return undefined;
   if (hasExpired(change.value, clock)) return 'expires is in the past, so the record has ended';
   if (change.kind === 'override') return undefined;
+  if (change.kind === 'team') return whyTeamIsUnused(change.value, config);
   if (change.kind !== 'customer') return whyClientIsNotFound(change, config);
 
   const { client, value } = change;
@@ -60,12 +62,18 @@ function whyCustomerIsUnused(
   }
 
   if (firstDay === undefined || limits.values().some(usesFirstDayOfCustomer)) return undefined;
-  return 'firstDay has no effect until a limit has a monthly rate and does not count by team';
+  const noEffect =
+    'firstDay has no effect until a limit has a monthly rate and does not count by team';
+  return team === undefined ? noEffect : `${noEffect} (use sluice team set --first-day instead)`;
 }
 
 function usesFirstDayOfCustomer(limit: LimitConfig): boolean {
-  const isByTeam = limit.key.flat().some(({ kind }) => kind === 'customer');
-  return usageUnitOf(limit) === 'mo' && !isByTeam;
+  return usageUnitOf(limit) === 'mo' && !countsByTeam(limit);
+}
+
+function whyTeamIsUnused({ firstDay }: Team, { limits }: Config): string | undefined {
+  if (firstDay === undefined || limits.values().some(usesFirstDayOfTeam)) return undefined;
+  return 'firstDay has no effect until a limit has a monthly rate and key: customer:team';
 }
 
 /** Returns why no request can match a block or an exemption, as `sluice check` does for a file. */

@@ -18,6 +18,9 @@ export interface Period {
   readonly end: number;
 }
 
+/** The calendar of a limit that has no `calendar` setting. */
+export const DEFAULT_CALENDAR: Calendar = { timeZone: 'UTC', firstDay: 1 };
+
 const DAYS_PER_WEEK = 7;
 /** As `Date.getUTCDay` numbers it. */
 const MONDAY = 1;

@@ -35,6 +35,20 @@ export interface Team extends RecordValue {
   readonly plan?: string;
   /** The day on which months begin in the limits that count by team. */
   readonly firstDay?: number;
+  /** The recent days before `firstDay`, oldest first. Only Sluice writes this field. */
+  readonly earlierDays?: readonly EarlierDay[];
+  /** Is set if the team was removed, and its record only keeps `earlierDays`. */
+  readonly isRemoved?: true;
+}
+
+/** A first day that a team has had. `team-months.ts` calculates when the next day has begun. */
+export interface EarlierDay {
+  /** It is missing if the team had the first day of each limit. */
+  readonly firstDay?: number;
+  /** When an operator replaced this day, in Unix milliseconds. */
+  readonly changedAt: number;
+  /** Is set if the team had no usage in the month of the change. */
+  readonly wasUnused?: true;
 }
 
 /** The value of the record that replaces a customer's key with another key. */

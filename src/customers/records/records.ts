@@ -7,6 +7,7 @@ import { yieldingPages } from '../../base/pages.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import { percentDecoded } from '../../base/text/percent-decoding.ts';
 import { DAY_MS } from '../../base/units.ts';
+import { hashLong } from '../../request/keys/key-hash.ts';
 import { LabelIndex } from './label-index.ts';
 import { PlanIndex } from './plan-index.ts';
 import type {
@@ -31,7 +32,7 @@ import type { RecordStore } from './record-store.ts';
 import { MemoryRecordStore, stopIfAbandoned } from './record-store.ts';
 import type { RecordUpdate, UpdateCaller, UpdatedRecord } from './record-updates.ts';
 import { RecordUpdates } from './record-updates.ts';
-import { teamId } from './team-id.ts';
+import { TEAM_TAG, teamKey } from './team-id.ts';
 import { TeamIndex } from './team-index.ts';
 
 const SYNC_EVERY_MS = 500;
@@ -74,11 +75,17 @@ export class Records {
   };
   /** The values of overrides by limit and key. */
   readonly #overrides = new Map<string, Map<string, OverrideRecord>>();
+  /**
+   * The teams by the key that limits give them, so that a request does not have to build an ID.
+   * This includes the hidden values of removed teams.
+   */
+  readonly #teamsByKey = new Map<string, Team>();
   /** Only the admin API and the status need these indexes, so each is built on its first use. */
   #teams: TeamIndex | undefined;
   #labels: LabelIndex | undefined;
   #plans: PlanIndex | undefined;
   readonly #firstDays = new Set<number>();
+  readonly #firstDaysOfTeams = new Set<number>();
   #hasHadCustomers = false;
   readonly #listeners: ((changed: RecordId) => void)[] = [];
   #timers: readonly Timer[] = [];
@@ -298,12 +305,42 @@ export class Records {
 
   /** Returns the record of the team with this name. */
   teamNamed(name: string): Team | undefined {
-    return this.#clients.team.size === 0 ? undefined : this.ofClient('team', teamId(name));
+    return this.#clients.team.size === 0 ? undefined : this.teamWithKey(teamKey(name));
+  }
+
+  /**
+   * Returns the record of a team.
+   *
+   * @param team the team as a key writes it, or its hash if it is long
+   */
+  teamWithKey(team: string): Team | undefined {
+    const value = this.#teamsByKey.get(hashLong(team));
+    return value?.isRemoved ? undefined : value;
+  }
+
+  /**
+   * Returns the billing days of a team. They outlast its removal, until its months have ended.
+   *
+   * @param team the team as a key writes it, or its hash if it is long
+   */
+  billingDaysOfTeam(team: string): Pick<Team, 'firstDay' | 'earlierDays'> | undefined {
+    return this.#teamsByKey.get(hashLong(team));
+  }
+
+  /** Returns whether any customer is in the team with this name, even if it has expired. */
+  hasTeamKeys(name: string): boolean {
+    return this.#teamIndex().anyMemberOf(teamKey(name)) !== undefined;
   }
 
   /** Returns the IDs of the unexpired customers in the team with this name. */
   membersOfTeam(name: string): string[] {
     const members = this.#teamIndex().membersOf(name);
+    return members.filter((client) => this.ofClient('customer', client) !== undefined);
+  }
+
+  /** Returns the IDs of the unexpired customers in a team that name no plan of their own. */
+  heirsOfTeam(name: string): string[] {
+    const members = [...this.#teamIndex().membersWithoutPlan(name)];
     return members.filter((client) => this.ofClient('customer', client) !== undefined);
   }
 
@@ -316,18 +353,21 @@ export class Records {
   }
 
   /**
-   * Returns the distinct names of the plans that the customers of a team have. The name is
-   * `undefined` for customers without a plan.
+   * Returns the distinct names of the plans that the customers of a team have or inherit. The
+   * name is `undefined` for customers without a plan.
    *
    * @param team the team as a key writes it, or its hash if it is long
    */
   plansOfTeam(team: string): (string | undefined)[] {
     const isValid = (client: string) => this.ofClient('customer', client) !== undefined;
-    return this.#teamIndex().plansOf(team, isValid);
+    const inherited = this.teamWithKey(team)?.plan;
+    const plans = this.#teamIndex().plansOf(team, isValid);
+    return inherited === undefined ? plans : [...new Set(plans.map((plan) => plan ?? inherited))];
   }
 
   /**
-   * Returns the plain name of a team. A hash has no name once all members have been removed.
+   * Returns the plain name of a team. A hash has no name once the team's record and all its
+   * members have been removed.
    *
    * @param team the team as a key writes it, or its hash if it is long
    */
@@ -335,7 +375,8 @@ export class Records {
     if (!HASHED.test(team)) return percentDecoded(team);
 
     const member = this.#teamIndex().anyMemberOf(team);
-    return member === undefined ? undefined : this.#clients.customer.get(member)?.team;
+    if (member === undefined) return this.#teamsByKey.get(team)?.name;
+    return this.#clients.customer.get(member)?.team;
   }
 
   #teamIndex(): TeamIndex {
@@ -346,16 +387,22 @@ export class Records {
     return this.#teams;
   }
 
-  /** Returns each plan that is not in `known`, with the number of its unexpired customers. */
+  /** Returns each plan that is not in `known`, with the unexpired customers that get it. */
   unknownPlans(
     known: ReadonlySet<string>,
   ): { readonly plan: string; readonly customers: number }[] {
     this.#plans ??= new PlanIndex(this.#clients.customer.values());
     const index = this.#plans;
-    return Array.from(index.plans())
-      .filter((plan) => !known.has(plan))
-      .map((plan) => ({ plan, customers: index.count(plan, this.#clock.now()) }))
-      .filter(({ customers }) => customers > 0);
+    const counts = new Map<string, number>();
+    for (const plan of index.plans()) {
+      if (!known.has(plan)) counts.set(plan, index.count(plan, this.#clock.now()));
+    }
+    for (const { name, plan } of this.#clients.team.values()) {
+      if (plan === undefined || known.has(plan)) continue;
+      counts.set(plan, (counts.get(plan) ?? 0) + this.heirsOfTeam(name).length);
+    }
+    const all = Array.from(counts, ([plan, customers]) => ({ plan, customers }));
+    return all.filter(({ customers }) => customers > 0);
   }
 
   /** Returns the IDs of the unexpired customers that have this label, ignoring case. */
@@ -399,6 +446,11 @@ export class Records {
   /** The values of `firstDay` that any customer has had since this process started. */
   get firstDays(): ReadonlySet<number> {
     return this.#firstDays;
+  }
+
+  /** The first days that the teams have or remember, including all since this process started. */
+  get firstDaysOfTeams(): ReadonlySet<number> {
+    return this.#firstDaysOfTeams;
   }
 
   /** See {@link RecordStore.isTooSmall}. */
@@ -468,6 +520,7 @@ export class Records {
     const value = withoutBasis(stored);
     if (id.kind === 'override') setOrDelete(this.#overridesOf(id.limit), id.key, value);
     else if (id.kind === 'customer') this.#indexCustomer(id.client, value);
+    else if (id.kind === 'team') this.#indexTeam(id.client, value as Team | null);
     else setOrDelete(this.#clients[id.kind], id.client, value);
 
     for (const listener of this.#listeners) listener(id);
@@ -490,6 +543,14 @@ export class Records {
       this.#labels?.add(client, current);
       this.#plans?.add(current);
       if (current.firstDay !== undefined) this.#firstDays.add(current.firstDay);
+    }
+  }
+
+  #indexTeam(client: string, team: Team | null): void {
+    setOrDelete(this.#teamsByKey, client.slice(TEAM_TAG.length), team);
+    setOrDelete(this.#clients.team, client, team?.isRemoved ? null : team);
+    for (const { firstDay } of team === null ? [] : [team, ...(team.earlierDays ?? [])]) {
+      if (firstDay !== undefined) this.#firstDaysOfTeams.add(firstDay);
     }
   }
 

@@ -37,6 +37,11 @@ export class TeamIndex {
     return [...byPlan].flatMap((clients) => [...clients]);
   }
 
+  /** Returns the IDs of the members of the team with this name that name no plan of their own. */
+  membersWithoutPlan(name: string): Iterable<string> {
+    return this.#teams.get(teamKey(name))?.get(undefined) ?? [];
+  }
+
   /**
    * Returns the ID of any member of a team, or `undefined` if the team has no members.
    *

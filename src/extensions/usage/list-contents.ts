@@ -8,6 +8,7 @@ import { percentDecoded } from '../../base/text/percent-decoding.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { countsMoney } from '../../config/config.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
+import { countsByTeam } from '../../limiter/plans/team-months.ts';
 import type { Total } from '../../limiter/plans/usage-periods.ts';
 import { formatTotal, storedLimitName, usageUnitOf } from '../../limiter/plans/usage-periods.ts';
 import type { Schedule, WantedPeriod } from './period-selection.ts';
@@ -128,13 +129,11 @@ function scheduleOf(
   const unit = limit && usageUnitOf(limit);
   if (limit === undefined || unit === undefined) {
     const latest = latestOf(totals);
-    return (
-      latest && { ...scheduleOfStored(latest, clock.now()), otherFirstDays: [...records.firstDays] }
-    );
+    const otherFirstDays = [...records.firstDays, ...records.firstDaysOfTeams];
+    return latest && { ...scheduleOfStored(latest, clock.now()), otherFirstDays };
   }
 
-  const isByTeam = limit.key.flat().some(({ kind }) => kind === 'customer');
-  const otherFirstDays = isByTeam ? [] : [...records.firstDays];
+  const otherFirstDays = [...(countsByTeam(limit) ? records.firstDaysOfTeams : records.firstDays)];
   return { unit, timeZone: 'UTC', firstDay: 1, ...limit.calendar, otherFirstDays };
 }
 

@@ -10,7 +10,7 @@ import type { Gap, UsageLosses } from './usage-losses.ts';
 /** What decides which periods are the current and the last one. */
 export interface Billing {
   readonly limits: Iterable<LimitConfig>;
-  /** The days on which the months of individual customers begin. */
+  /** The days on which the months of individual customers and teams begin. */
   readonly firstDays: ReadonlySet<number>;
   /** Unix milliseconds. */
   readonly now: number;

@@ -74,7 +74,7 @@ export function labelLookup(
   const parts: readonly (readonly KeySource[])[] = limit?.key ?? [customersOf(config()) ?? []];
   const teamOf = (key: string): string | undefined => {
     if (limit !== undefined) return teamIn(key, parts);
-    return records.plansOfTeam(key).length > 0 ? key : undefined;
+    return records.plansOfTeam(key).length > 0 || records.teamWithKey(key) ? key : undefined;
   };
 
   return async (keys) => {
@@ -85,7 +85,8 @@ export function labelLookup(
         const clients = clientsIn(key, parts);
         const [owner] = clients.flatMap((client) => records.customerEvenIfExpired(client) ?? []);
         const team = teamOf(key);
-        labels.set(key, owner?.label ?? (team && records.nameOfTeam(team)) ?? '');
+        const ofTeam = team && (records.teamWithKey(team)?.label ?? records.nameOfTeam(team));
+        labels.set(key, owner?.label ?? ofTeam ?? '');
         if (owner !== undefined) continue;
 
         // A removed customer has no label, even if it had expired before.

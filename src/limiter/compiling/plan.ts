@@ -8,7 +8,7 @@ import assert from 'node:assert/strict';
 import type { Policy } from '../../algorithms/policy.ts';
 import { ALGORITHMS, algorithmOf } from '../../algorithms/registry.ts';
 import type { Period } from '../../base/calendar.ts';
-import { periodAt } from '../../base/calendar.ts';
+import { DEFAULT_CALENDAR, periodAt } from '../../base/calendar.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { Priority } from '../../base/vocabulary/limit-options.ts';
 import type { LimitConfig } from '../../config/config.ts';
@@ -66,8 +66,8 @@ export interface PlannedRate {
 /** The numbers that replace those of the limit. */
 export type PlanNumbers = Partial<PlanShape>;
 
-/** Returns the plan at this time for a customer whose months begin on `firstDay`. */
-export type PlanAt = (firstDay?: number) => Plan;
+/** Returns the plan of a customer whose months begin on `firstDay`, by default at this time. */
+export type PlanAt = (firstDay?: number, now?: number) => Plan;
 
 /** A plan, and the time in which none of its calendar periods ends. */
 interface DatedPlan extends Period {
@@ -86,8 +86,6 @@ const COUNTED = {
   banResets: { prefix: 'ban-resets.', label: 'resets: ' },
 } as const;
 
-const DEFAULT_CALENDAR = { timeZone: 'UTC', firstDay: 1 };
-
 /** Prepares a plan. If it follows a calendar, it is created anew whenever a period has ended. */
 export function compilePlan(
   config: LimitConfig,
@@ -104,8 +102,7 @@ export function compilePlan(
 
   const { calendar = DEFAULT_CALENDAR } = config;
   const byFirstDay: DatedPlan[] = [];
-  return (firstDay = calendar.firstDay) => {
-    const now = clock.now();
+  return (firstDay = calendar.firstDay, now = clock.now()) => {
     const last = byFirstDay[firstDay];
     if (last !== undefined && now >= last.start && now < last.end) return last.plan;
 
