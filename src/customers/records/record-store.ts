@@ -20,6 +20,13 @@ export interface RecordStore {
    */
   put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<readonly string[]>;
   /**
+   * Merges records with their versions, as from a backup, so that later changes win. Without this
+   * method, merging them into the replica is enough.
+   *
+   * @throws StoreError if the store is unavailable
+   */
+  restore?(records: readonly RecordVersion[]): Promise<void>;
+  /**
    * Waits until a record that was just stored has reached the replicas of Redis, or the peers.
    * Resolves with whether a replica of Redis has confirmed it.
    *

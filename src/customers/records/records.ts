@@ -252,6 +252,12 @@ export class Records {
     return this.#updates.run(updates, caller);
   }
 
+  /** See {@link RecordStore.restore}. */
+  async restore(records: readonly RecordVersion[]): Promise<void> {
+    if (this.#store.restore === undefined) this.replica.merge(records);
+    else await this.#store.restore(records);
+  }
+
   /** See {@link RecordStore.waitForCopy}. */
   async waitForCopy(id: RecordId): Promise<boolean> {
     const record = this.replica.get(formatRecordId(id));

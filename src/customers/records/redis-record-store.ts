@@ -5,6 +5,7 @@
  */
 import type { Clock } from '../../base/clock.ts';
 import { CoalescedRuns } from '../../base/coalesced-runs.ts';
+import { pagesOf } from '../../base/pages.ts';
 import type { Random } from '../../base/random.ts';
 import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
 import type { Heartbeat, QuestionCarrier } from '../../redis/heartbeat.ts';
@@ -16,7 +17,7 @@ import type { RecordVersion, StoredChange } from './record-format.ts';
 import { RecordRepair } from './record-repair.ts';
 import type { RecordReplica } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
-import { RedisRecords } from './redis-records.ts';
+import { RedisRecords, WRITE_PAGE } from './redis-records.ts';
 import { RepairSetbacks } from './repair-setbacks.ts';
 
 /** What a {@link RedisRecordStore} depends on. */
@@ -91,6 +92,15 @@ export class RedisRecordStore implements RecordStore {
 
   put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<readonly string[]> {
     return this.#redis.put(changes, isAbandoned);
+  }
+
+  async restore(records: readonly RecordVersion[]): Promise<void> {
+    for (const page of pagesOf(records, WRITE_PAGE)) {
+      // Redis comes first, because a replica that is ahead of it would start a repair.
+      await this.#redis.writeBack(page);
+      const derived = this.replica.merge(page).filter((record) => !page.includes(record));
+      if (derived.length > 0) await this.#redis.writeBack(derived);
+    }
   }
 
   waitForCopy([member, score]: RecordVersion): Promise<boolean> {
