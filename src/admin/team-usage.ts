@@ -4,7 +4,7 @@ import { PeerError, StoreError } from '../base/errors.ts';
 import { yieldingPages } from '../base/pages.ts';
 import { DAY_MS } from '../base/units.ts';
 import type { LimitConfig } from '../config/config.ts';
-import { TEAM_TAG, teamKey } from '../customers/records/team-id.ts';
+import { teamId, teamKey } from '../customers/records/team-id.ts';
 import type { BillingDays, TeamMonth } from '../limiter/plans/team-months.ts';
 import { teamMonthAt, usesFirstDayOfTeam } from '../limiter/plans/team-months.ts';
 import { totalName } from '../limiter/plans/usage-periods.ts';
@@ -68,33 +68,37 @@ async function usageIn(
   months: readonly string[],
   deps: AdminDeps,
 ): Promise<Map<string, LatestUsage>> {
-  const hasKeys = (name: string): boolean => deps.records.hasTeamKeys(name);
-  const assumed = () => new Map(names.filter(hasKeys).map((name) => [name, 'current'] as const));
+  const withKeys = names.filter((name) => deps.records.hasTeamKeys(name));
+  const assumed = new Map(withKeys.map((name) => [name, 'current'] as const));
   // The counters of a key with several parts cannot be found by one part.
-  if (limit.key.length > 1) return assumed();
+  if (limit.key.length > 1) return assumed;
 
-  const tag = limit.key[0]?.[0]?.kind === 'customer' ? '' : TEAM_TAG;
-  const keyOf = (name: string): string => tag + teamKey(name);
   const found = new Map<string, LatestUsage>();
   try {
-    for (const [age, month] of months.entries()) {
-      const stored = await deps.storedUsage?.search(month, names.map(keyOf));
-      for (const name of names.filter((each) => !found.has(each))) {
-        const isUsed = stored?.keys.has(keyOf(name)) || (stored?.isIncomplete && hasKeys(name));
-        if (isUsed) found.set(name, age === 0 ? 'current' : 'earlier');
-      }
+    for (const [age, month] of [...months.entries()].reverse()) {
+      const stored = await deps.storedUsage?.search(
+        month,
+        names.map((name) => keyOf(name, limit)),
+      );
+      const used = names.filter((name) => stored?.keys.has(keyOf(name, limit)));
+      const lost = stored?.isIncomplete ? withKeys : [];
+      for (const name of [...used, ...lost]) found.set(name, age === 0 ? 'current' : 'earlier');
     }
 
     // Usage reaches Redis a second after its counter, and never without Redis.
-    const counters = await Promise.all(
-      names.map((name) => deps.keys().peek(limit.name, keyOf(name), [], { exact: true })),
-    );
-    for (const [i, name] of names.entries()) {
-      if (counters[i]?.some(({ present }) => present)) found.set(name, 'current');
-    }
+    const readCounters = async (name: string): Promise<void> => {
+      const counters = await deps.keys().peek(limit.name, keyOf(name, limit), [], { exact: true });
+      if (counters?.some(({ present }) => present)) found.set(name, 'current');
+    };
+    await Promise.all(names.map(readCounters));
     return found;
   } catch (error) {
     if (!(error instanceof StoreError || error instanceof PeerError)) throw error;
-    return new Map([...found, ...assumed()]);
+    return new Map([...found, ...assumed]);
   }
+}
+
+/** Returns the key of a team in a limit whose key has one part. */
+function keyOf(name: string, { key: [sources] }: LimitConfig): string {
+  return sources?.[0]?.kind === 'customer' ? teamKey(name) : teamId(name);
 }

@@ -13,9 +13,9 @@ import type { Total } from '../../limiter/plans/usage-periods.ts';
 import { formatTotal, storedLimitName, usageUnitOf } from '../../limiter/plans/usage-periods.ts';
 import type { Schedule, WantedPeriod } from './period-selection.ts';
 import { isSamePeriod, middleOf, PeriodSelection, scheduleOfStored } from './period-selection.ts';
-import { USAGE_LIFETIME_MS } from './redis-usage.ts';
 import { StoredLimits } from './stored-limits.ts';
 import type { UsageTables } from './usage-tables.ts';
+import { USAGE_LIFETIME_MS } from './usage-tables.ts';
 
 /** What a user asks for. */
 export interface ListQuery {

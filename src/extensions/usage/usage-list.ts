@@ -11,6 +11,7 @@ import type { ListContents, ListedPeriod } from './list-contents.ts';
 import { isSamePeriod, rowEndOf, unitOf } from './period-selection.ts';
 import type { RedisUsage, UsageCompleteness } from './redis-usage.ts';
 import { interrupted } from './set-scan.ts';
+import { shortenedStart } from './team-rows.ts';
 import { NO_USAGE } from './usage-counts.ts';
 import { labelLookup } from './usage-labels.ts';
 import type { Gap } from './usage-losses.ts';
@@ -144,7 +145,8 @@ export class UsageList {
     const { limit } = this.#contents;
     const customers = customersOf(this.#deps.config()) ?? [];
     for (const { key, label, periods, usage: usages } of totals) {
-      const { fields, quotaPeriod } = this.#sharedFieldsOf(periods);
+      const { fields: shared, quotaPeriod } = this.#sharedFieldsOf(periods);
+      const fields = { ...shared, ...shortenedStart(limit, key, shared, this.#deps.records) };
       const quota =
         limit && quotaPeriod && this.#deps.keys().quotaOf(limit.name, key, quotaPeriod, customers);
       for (const usage of usages) {
