@@ -1,7 +1,8 @@
 /**
  * Finds the client that an argument of `sluice block` or `unblock` names. An IP address, an ID or
  * `source=value` always stands for itself, and needs no lookup. Any other text must be the exact
- * label or the hash of one customer. An argument may be a credential, so no error repeats it.
+ * label of one customer or team, or the hash of one customer. An argument may be a credential, so
+ * no error repeats it.
  */
 import { SluiceError } from '../base/errors.ts';
 import { FORBIDDEN } from '../base/network/statuses.ts';
@@ -11,27 +12,27 @@ import type { ClientPattern, LimitConfig } from '../config/config.ts';
 import { copiedKeyErrorOf } from '../config/copied-keys.ts';
 import { formatSource, readKeyPart, SEVERAL_PARTS } from '../config/key-sources.ts';
 import { wildcardErrorOf } from '../config/user-agent-patterns.ts';
-import { blockId, readClientOrId } from '../customers/client-id.ts';
+import { blockId, readBlockOrId } from '../customers/client-id.ts';
 import { AdminResponseError, callAdmin, listClients } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { clientOf, unknownClientError, withoutNotes } from './client-argument.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
-import { AmbiguousName, findCustomers } from './customer-lookup.ts';
+import { AmbiguousName } from './customer-lookup.ts';
 import { usageError } from './program.ts';
 
 const COMMA_HINT = 'to name several clients, pass them as separate arguments, without commas';
 const BLOCK_PART_HINT = 'a block applies on all routes, and names one part';
 const UNBLOCK_PART_HINT = 'reset such a key with sluice quota --reset, or unblock one part';
-const NO_CUSTOMER = 'no customer has exactly this label or hash';
+const NO_CUSTOMER = 'no customer or team has exactly this label or hash';
 const NO_LOOKUP = 'a customer cannot be found by label or hash';
 
 /** A client to block or to unblock. */
 export interface BlockTarget {
   /** The ID of the block, which contains no credential. */
   readonly id: string;
-  /** The label of the customer, if the argument was looked up. */
+  /** The label of the customer or the team, if the argument was looked up. */
   readonly label?: string | undefined;
-  /** The value in an argument of the form `source=value`. It may be a credential. */
+  /** The value in `source=value`, unless it is a team. It may be a credential. */
   readonly value?: string;
 }
 
@@ -49,7 +50,7 @@ export async function targetOf(
 ): Promise<BlockTarget> {
   const text = withoutNotes(typed);
   try {
-    if ('value' in readClientOrId(text)) return await literalTarget(text, method, admin);
+    if ('value' in readBlockOrId(text)) return await literalTarget(text, method, admin);
     return await lookUpTarget(text, method, admin);
   } catch (error) {
     if (!(error instanceof SluiceError) || !text.includes(',')) throw error;
@@ -68,7 +69,7 @@ export async function targetOf(
  */
 async function clientsIn(key: string, admin: AdminListener): Promise<string[]> {
   const parts = key.split(',');
-  if (parts.every((part) => 'value' in readClientOrId(part.trim()))) return [];
+  if (parts.every((part) => 'value' in readBlockOrId(part.trim()))) return [];
 
   const keys = (await readLimitKeys(admin)).filter((limit) => limit.key.length === parts.length);
   return parts.flatMap((part, i) => {
@@ -79,13 +80,13 @@ async function clientsIn(key: string, admin: AdminListener): Promise<string[]> {
       keys.flatMap((limit) => limit.key[i]?.slice(0, 1) ?? []).map(formatSource),
     );
     const text = HASHED.test(part) && sources.size === 1 ? `${[...sources].join()}=${part}` : part;
-    const client = readClientOrId(text);
+    const client = readBlockOrId(text);
     return 'value' in client && HASHED.test(client.value.value) ? [text] : [];
   });
 }
 
 function isAddress(text: string): boolean {
-  const client = readClientOrId(text);
+  const client = readBlockOrId(text);
   return 'value' in client && client.value.source.kind === 'ip';
 }
 
@@ -98,7 +99,8 @@ async function literalTarget(
   if (method === 'PUT') await checkClient(client, admin);
 
   const id = blockId(client);
-  const isPlainValue = client.source.kind !== 'ip' && !HASHED.test(client.value);
+  const isPlainValue =
+    !['ip', 'customer'].includes(client.source.kind) && !HASHED.test(client.value);
   return isPlainValue ? { id, value: client.value } : { id };
 }
 
@@ -111,7 +113,7 @@ async function lookUpTarget(
   let matches = method === 'DELETE' && HASHED.test(text) ? await blocksOfHash(text, admin) : [];
   let cause = NO_CUSTOMER;
   try {
-    if (matches.length === 0) matches = await findCustomers(admin, text);
+    if (matches.length === 0) matches = await findCustomersAndTeams(admin, text);
   } catch (error) {
     // A token that may not read customers can still name a client by its address or ID.
     const isForbidden = error instanceof AdminResponseError && error.status === FORBIDDEN;
@@ -127,6 +129,21 @@ async function lookUpTarget(
     throw usageError(`this is a duration, and not a client (write --for ${text})`);
   }
   throw unknownClientError(text, cause);
+}
+
+/** A label that a team shares with one of its keys is ambiguous, because the blocks differ. */
+async function findCustomersAndTeams(
+  admin: AdminListener,
+  text: string,
+): Promise<readonly ListedCustomer[]> {
+  const options = { method: 'POST', body: { text }, field: 'clients' } as const;
+  const response = await callAdmin(admin, '/v1/customers/search', options);
+  // An instance of an earlier version lists no teams.
+  const { clients, teams = [] } = response as {
+    readonly clients: readonly ListedCustomer[];
+    readonly teams?: readonly ListedCustomer[];
+  };
+  return [...teams, ...clients];
 }
 
 async function blocksOfHash(

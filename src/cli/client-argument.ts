@@ -6,7 +6,7 @@ import { HASHED } from '../base/text/key-format.ts';
 import type { ClientPattern } from '../config/config.ts';
 import { INVALID_HASH } from '../config/copied-keys.ts';
 import { SEVERAL_PARTS } from '../config/key-sources.ts';
-import { readClientOrId } from '../customers/client-id.ts';
+import { readBlockOrId } from '../customers/client-id.ts';
 import { usageError } from './program.ts';
 
 /** Matches the first hash of a text, and all that follows it. */
@@ -32,7 +32,7 @@ const USER_AGENT = /^header:user-agent=/i;
  * @throws SluiceError SLUICE_USAGE if the text has a mistake after its source
  */
 export function checkSearchText(text: string): void {
-  if ('value' in readClientOrId(text) && !NEXT_PART.test(text)) clientOf(text);
+  if ('value' in readBlockOrId(text) && !NEXT_PART.test(text)) clientOf(text);
 }
 
 /** Returns whether an argument resembles neither an IP address nor `source=value`. */
@@ -45,7 +45,7 @@ export function isStrayWord(text: string): boolean {
  * first word alone, such as `Mozilla/5.0`, would name other clients.
  */
 export function isSplitUserAgent(text: string, next: string): boolean {
-  return USER_AGENT.test(text) && !next.includes('=') && 'error' in readClientOrId(next);
+  return USER_AGENT.test(text) && !next.includes('=') && 'error' in readBlockOrId(next);
 }
 
 function isLikeAddress(text: string): boolean {
@@ -73,7 +73,7 @@ export function clientOf(text: string): ClientPattern {
     );
   }
 
-  const client = readClientOrId(text);
+  const client = readBlockOrId(text);
   assert('value' in client, 'callers look up any other text as the name of a customer');
   return client.value;
 }
@@ -86,7 +86,7 @@ export function clientOf(text: string): ClientPattern {
 export function unknownClientError(text: string, cause: string): SluiceError {
   if (hasInvalidHash(text)) return invalidHashError(text);
 
-  const client = readClientOrId(text);
+  const client = readBlockOrId(text);
   if ('error' in client && (isLikeAddress(text) || NEXT_PART.test(text))) {
     const { message, hint } = client.error;
     return usageError(`${message} (${hint})`);
@@ -94,7 +94,7 @@ export function unknownClientError(text: string, cause: string): SluiceError {
 
   const example = HASHED.test(text)
     ? `header:x-api-key=${text}`
-    : 'header:x-tenant=acme or jwt:sub=42';
+    : 'customer:team=acme, header:x-tenant=acme or jwt:sub=42';
   return usageError(
     `${cause} (any other client is an IP address, a network, or one value with its source; ` +
       'sluice top shows the source after "by"; a key without a prefix is from the first source; ' +

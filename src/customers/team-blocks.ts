@@ -49,7 +49,7 @@ export function teamIdOf(client: string, records: Records): string | undefined {
   return team === undefined ? undefined : teamId(team);
 }
 
-/** The IDs of the entries of each `block` setting, so that an import does not compute them again. */
+/** The IDs in each `block` setting, so that an import does not compute them for each customer. */
 const idsInFile = new WeakMap<Config['block'], ReadonlySet<string>>();
 
 /** Returns the ID of a customer's team if a record or the configuration file blocks that team. */

@@ -15,8 +15,8 @@ const Search = Type.Object(
   {
     text: Type.String({
       description:
-        'A label or a part of it, a plain key, a hash, an IP address, `source=value`, or the ' +
-        'parts of a key with commas between them.',
+        'A label or a part of it, the name of a team, a plain key, a hash, an IP address, ' +
+        '`source=value`, or the parts of a key with commas between them.',
       maxLength: 8192,
     }),
     limit: Type.Optional(LimitName),
@@ -47,7 +47,7 @@ export function searchRoutes(app: AdminApp, deps: AdminDeps, topKeys: TopKeySear
       schema: {
         tags: ['limits'],
         operationId: 'searchClients',
-        summary: 'Find a client by its label, key, hash or IP address',
+        summary: 'Find a client or a team by its label, key, hash or IP address',
         description: 'Does not use any quota. With `limit`, reads only the counters of that limit.',
         body: Search,
         response: { 200: SearchResultSchema, ...problems(400, 401, 404, 413, 415) },

@@ -15,7 +15,7 @@ import { keysMeantBy } from '../../limiter/inspection/key-admin.ts';
 import { isSecret, KeyReader } from '../../request/keys/key.ts';
 import { hasRecord, isUnexplainedText } from '../bare-values.ts';
 import type { Candidate } from './candidates.ts';
-import { isTeamWithMembers } from './candidates.ts';
+import { isKnownTeam } from './team-search.ts';
 
 /** A key of one limit. Unlike other IDs, its ID can contain a credential. */
 export interface CombinedCandidate extends Candidate {
@@ -52,8 +52,7 @@ export function combinedCandidates(
     }
 
     const id = first.kind === 'ip' ? undefined : clientId({ source: first, value });
-    const isRecorded =
-      id !== undefined && (hasRecord(id, records) || isTeamWithMembers(id, records));
+    const isRecorded = id !== undefined && (hasRecord(id, records) || isKnownTeam(id, records));
     const isHarmless = isRecorded || (hasFormOf(first, value, config) ?? !isHashedAt[position]);
     const withSecretSource = sources.filter(isSecret).map((source) => ({
       parts: [`${formatSource(source)}=${value}`],

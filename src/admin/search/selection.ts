@@ -8,9 +8,10 @@
 import type { LimitConfig } from '../../config/config.ts';
 import { formatPart, formatSource, identifiesClient } from '../../config/key-sources.ts';
 import type { OverrideRecord } from '../../customers/records/record.ts';
-import { TEAM_TAG } from '../../customers/records/team-id.ts';
+import { TEAM_TAG, teamId } from '../../customers/records/team-id.ts';
 import type { PlanLookup } from '../../limiter/plans/plan-selector.ts';
 import type { SearchMatch } from './search-schema.ts';
+import { MAX_MATCHES } from './search-schema.ts';
 
 const NO_MATCH =
   'no customer and no counter matches (check the spelling, and that the record has not expired; ' +
@@ -27,9 +28,10 @@ interface SearchFacts {
 /** Returns the one client that a text certainly means, if there is one. */
 export function certainMatch(
   text: string,
-  matches: readonly SearchMatch[],
+  found: readonly SearchMatch[],
   { named, lacksRecords }: SearchFacts,
 ): SearchMatch | undefined {
+  const matches = withoutUncountedTeams(found);
   const keys = matches.filter(({ matchedBy }) => !['label', 'partOfLabel'].includes(matchedBy));
   const byId = keys.find(({ client }) => client === text);
   if (byId !== undefined) return byId;
@@ -39,11 +41,29 @@ export function certainMatch(
   if (named?.matchedBy === 'address' || lacksRecords) return undefined;
 
   const [key] = keys;
-  if (key === undefined) return theOnly(matches.filter(({ matchedBy }) => matchedBy === 'label'));
+  if (key === undefined) return byLabel(matches.filter(({ matchedBy }) => matchedBy === 'label'));
 
   // Clients cannot choose the name of a team, or a hash.
   const winsOverLabels = key.client.startsWith(TEAM_TAG) || key.matchedBy === 'hash';
   return theOnly(winsOverLabels ? keys : matches);
+}
+
+/** A team that none of the limits counts does not compete with a client that has its name. */
+function withoutUncountedTeams(matches: readonly SearchMatch[]): readonly SearchMatch[] {
+  const others = matches.filter(
+    ({ client, quotas }) => !client.startsWith(TEAM_TAG) || quotas?.length !== 0,
+  );
+  return others.length > 0 ? others : matches;
+}
+
+/** Selects among the clients with one label. A team stands for its keys that have its label. */
+function byLabel(matches: readonly SearchMatch[]): SearchMatch | undefined {
+  const ids = new Set(matches.map(({ client }) => client));
+  const hasListedTeam = ({ customer }: SearchMatch): boolean =>
+    customer?.team !== undefined && ids.has(teamId(customer.team));
+  // A truncated list may lack a customer of another team.
+  const isComplete = matches.length <= MAX_MATCHES;
+  return isComplete ? theOnly(matches.filter((each) => !hasListedTeam(each))) : undefined;
 }
 
 function theOnly(matches: readonly SearchMatch[]): SearchMatch | undefined {

@@ -6,7 +6,7 @@ export interface TitledKey {
   readonly key: string;
   /** The key with the values that its limit shows. */
   readonly name?: string;
-  /** The label in the record of the customer. */
+  /** The label in the record of the customer or the team. */
   readonly label?: string;
   /** The team in the record of the customer. */
   readonly team?: string;

@@ -1,0 +1,59 @@
+/** The phrases with which the page and `sluice quota` describe a client that a search has found. */
+
+/** @typedef {import('../../../admin/search/search-schema.ts').SearchMatch} Match */
+
+const MATCHED_BY = {
+  label: 'label',
+  partOfLabel: 'a part of the label',
+  value: 'key',
+  hash: 'hash',
+  address: 'IP address',
+};
+
+/** @param {Match} match */
+function isTeam({ client }) {
+  return client.startsWith('customer:team=');
+}
+
+/**
+ * Returns what the text of the search has matched, such as `label`.
+ * @param {Match} match
+ */
+export function matchedByText(match) {
+  return isTeam(match) && match.matchedBy === 'value' ? 'name' : MATCHED_BY[match.matchedBy];
+}
+
+/**
+ * Returns the label of a customer or a team, if it has one.
+ * @param {Match} match
+ */
+export function labelOfMatch(match) {
+  return isTeam(match) ? match.team?.label : match.customer?.label;
+}
+
+/**
+ * Returns the plan of a customer or a team, and says if a customer inherits it.
+ * @param {Match} match
+ */
+export function planText({ customer, team }) {
+  if (customer?.plan !== undefined) return `plan ${customer.plan}`;
+  if (team?.plan === undefined) return undefined;
+  return customer === undefined ? `plan ${team.plan}` : `plan ${team.plan} from its team`;
+}
+
+/**
+ * Returns the name and the label of a customer's team.
+ * @param {Match} match
+ */
+export function teamText({ customer, team }) {
+  if (!customer?.team) return undefined;
+  return team?.label ? `team ${customer.team} "${team.label}"` : `team ${customer.team}`;
+}
+
+/**
+ * Returns whether a key is blocked because its team is.
+ * @param {Match} match
+ */
+export function isBlockedWithTeam(match) {
+  return !isTeam(match) && match.team?.blocked === true;
+}
