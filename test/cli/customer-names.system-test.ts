@@ -76,7 +76,7 @@ describe('the names of a customer', () => {
     for (const name of ['Glob', 'globex', hashText('unknown')]) {
       const { code, stderr } = await shop.run('block', name);
       assert.equal(code, 2);
-      assert.match(stderr, /no customer has exactly this label or hash/);
+      assert.match(stderr, /no customer or team has exactly this label or hash/);
     }
     assert.equal((await shop.run('block', '--list')).stdout, 'no client is blocked\n');
   });

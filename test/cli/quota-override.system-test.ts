@@ -168,7 +168,8 @@ describe('sluice quota --rate', () => {
       for (const flags of [RAISE, ['--limit', 'api', '--reset']]) {
         const { code, stdout, stderr } = await shop.quota(name, ...flags);
         assert.equal(code, 1);
-        assert.match(stdout, /^2 clients match/);
+        // `acme` is also the name of the customer's team.
+        assert.match(stdout, name === 'acme' ? /^3 clients match/ : /^2 clients match/);
         assert.match(stderr, /not certain which client/);
       }
     }
