@@ -10,7 +10,9 @@ import { addCustomerRotation } from './rotate-flags.ts';
 export function addCustomer(program: Command, exit: Exit): void {
   const customer = program
     .command('customer')
-    .description('add, change, remove or list customers (authenticates with SLUICE_ADMIN_TOKEN)')
+    .description(
+      'add, change, rotate, remove or list customers (authenticates with SLUICE_ADMIN_TOKEN)',
+    )
     .configureOutput({
       outputError: (message, write) =>
         writeWithoutKey(message, write, {

@@ -13,6 +13,7 @@ import { formatSource, identifiesClient, readSource } from '../../config/key-sou
 import { clientId, idOfValue, parseClient } from '../../customers/client-id.ts';
 import { isSameLabel } from '../../customers/records/label-index.ts';
 import { hasExpired } from '../../customers/records/record-replica.ts';
+import { hasPassedOnLabel, rotationStateOf } from '../../customers/rotations.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
@@ -32,26 +33,30 @@ import {
 } from '../record-api.ts';
 import { confirmChanges, storeChange } from '../record-changes.ts';
 import { checkFields, idOfClient, invalid, refuseUnclearSource } from '../record-checks.ts';
+import { RotationState } from '../rotation-schema.ts';
 
 const MAX_KEY_LENGTH = 8_192;
 
 const ClientId = Type.String({ description: 'The ID of the customer. Credentials are hashed.' });
-const ListedCustomer = Type.Object({ client: ClientId, ...Customer.properties });
+const ListedCustomer = Type.Object({
+  client: ClientId,
+  ...Customer.properties,
+  rotation: RotationState,
+});
 
-const Registration = Type.Object(
-  {
-    key: Type.String({
-      description: 'The literal API key, without escapes. White space around it is ignored.',
-      maxLength: MAX_KEY_LENGTH,
-    }),
-    source: Type.Optional(
-      Type.String({ description: 'A source in the setting `customers`. Default: the first one.' }),
-    ),
-    ...Customer.properties,
-  },
-  closed,
-);
-const Registered = Type.Object({ ...ListedCustomer.properties, ...Outcome.properties });
+/** The fields with which a request gives a new key. */
+export const NewKey = Type.Object({
+  key: Type.String({
+    description: 'The literal API key, without escapes. White space around it is ignored.',
+    maxLength: MAX_KEY_LENGTH,
+  }),
+  source: Type.Optional(
+    Type.String({ description: 'A source in the setting `customers`. Default: the first one.' }),
+  ),
+});
+
+const Registration = Type.Object({ ...NewKey.properties, ...Customer.properties }, closed);
+const Registered = Type.Object({ client: ClientId, ...Customer.properties, ...Outcome.properties });
 
 const Search = Type.Object(
   {
@@ -64,7 +69,8 @@ const Search = Type.Object(
 );
 const Found = Type.Object({ clients: Type.Array(ListedCustomer, { maxItems: PAGE_SIZE }) });
 
-const Patch = Type.Object(
+/** Changes of some fields of a customer. */
+export const Patch = Type.Object(
   {
     plan: clearable(Customer.properties.plan),
     label: clearable(Customer.properties.label),
@@ -102,9 +108,11 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
     const source = sourceNamed(sourceName, deps.config());
     const client = idOfKey(source, key);
     checkNewFields(client, value, deps);
-    await catchUpIf(() => isRegistered(client, deps), deps);
+    const isRotated = (): boolean => deps.records.ofClient('rotation', client) !== undefined;
+    await catchUpIf(() => isRegistered(client, deps) || isRotated(), deps);
 
     const register = (current: Static<typeof Customer> | undefined) => {
+      if (isRotated()) throw alreadyRotated(client);
       if (current !== undefined) throw alreadyRegistered(client);
       if (sourceName === undefined) refuseLabelAsKey(key, source, deps);
       return value;
@@ -137,13 +145,14 @@ function customersNamed(text: string, deps: AdminDeps): Static<typeof ListedCust
   // An IP address or an ID wins over a label, even if no customer has it.
   const isId = 'value' in parseClient(text);
   const similar = isId ? [] : records.customersWithLabel(text);
-  const labeled = similar.filter((client) =>
-    isSameLabel(records.ofClient('customer', client)?.label ?? '', text),
-  );
+  const labeled = similar
+    .filter((client) => isSameLabel(records.ofClient('customer', client)?.label ?? '', text))
+    .filter((client) => !hasPassedOnLabel(client, records));
   const ids = new Set([...idsOf(text, deps.config()), ...labeled.sort()]);
   const clients = ids.values().flatMap((client) => {
     const value = records.ofClient('customer', client);
-    return value === undefined ? [] : [{ client, ...value }];
+    const rotation = rotationStateOf(client, records);
+    return value === undefined ? [] : [{ client, ...value, ...(rotation && { rotation }) }];
   });
   return clients.take(PAGE_SIZE).toArray();
 }
@@ -192,6 +201,14 @@ function alreadyRegistered(client: string): ProblemError {
     status: 409,
     detail: `this key is already registered, as ${client}`,
     hint: 'change that customer instead',
+  });
+}
+
+function alreadyRotated(client: string): ProblemError {
+  return new ProblemError({
+    status: 409,
+    detail: `this key has been rotated, as ${client}`,
+    hint: 'use a new key; if the old key must work again, run sluice customer unrotate with its ID',
   });
 }
 
