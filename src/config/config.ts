@@ -52,6 +52,8 @@ export interface Config
   readonly trustedProxies: readonly string[];
   readonly block: readonly ClientPattern[];
   readonly exempt: readonly ClientPattern[];
+  /** The headers that any route fills with a field of the customer, in lower case. */
+  readonly customerHeaders: readonly string[];
   readonly tls: ListenerTls | undefined;
   readonly server: ServerConfig;
   readonly redis: RedisConfig | undefined;
@@ -154,6 +156,8 @@ export interface HeaderChanges {
   readonly set: readonly string[];
   /** The fields to remove first: the removed and the replaced ones. */
   readonly names: readonly string[];
+  /** Whether a value in `set` has a placeholder for a field of the customer. */
+  readonly namesCustomer?: true;
 }
 
 /**

@@ -9,8 +9,9 @@ import type { Route } from './router.ts';
  * other, so a reload can compile a few at a time, and join the results.
  */
 export function compileRoutes(routes: readonly RouteConfig[], limits: CompiledLimits): Route[] {
-  return routes.flatMap(copiesOf).map((route) => ({
-    ...route,
-    limits: limits.set(route.limits, route.usage, route.requireCustomer, route.priority),
-  }));
+  return routes.flatMap(copiesOf).map((route) => {
+    const set = limits.set(route.limits, route.usage, route.requireCustomer, route.priority);
+    if (!route.requestHeaders?.namesCustomer) return { ...route, limits: set };
+    return { ...route, limits: set.recompose(set.composition.namingCustomer()) };
+  });
 }

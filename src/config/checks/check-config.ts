@@ -15,6 +15,7 @@ import { checkAdmin } from './check-admin.ts';
 import { checkBan } from './check-ban.ts';
 import { checkConditions, hasCondition } from './check-conditions.ts';
 import { checkCosts } from './check-cost.ts';
+import { checkCustomerHeaders } from './check-customer-headers.ts';
 import { checkCustomers, checkLowerLimits, checkMissingPlans } from './check-customers.ts';
 import { checkDurability } from './check-durability.ts';
 import { checkFleetSize } from './check-fleet-size.ts';
@@ -70,6 +71,7 @@ export function checkSemantics(context: ValidationContext): void {
   checkCosts(context);
   checkCustomers(context);
   checkRequiredCustomers(context);
+  checkCustomerHeaders(context);
   checkLowerLimits(context);
   checkMissingPlans(context);
   checkWaiting(context);

@@ -24,22 +24,24 @@ function otherPurposeOf(name: string, { file }: ValidationContext): string | und
   if (hasNameOfCredential({ kind: 'header', name }))
     return 'its name suggests that it is a credential';
 
-  const header = canonical(name);
+  const header = canonicalHeader(name);
   if (isSetBySluice(header, 'responseHeaders') || STANDARD_HEADER.test(header)) {
     return 'it has another meaning in HTTP';
   }
-  if (header === canonical(file.clientIpHeader)) return 'it is the clientIpHeader';
+  if (header === canonicalHeader(file.clientIpHeader)) return 'it is the clientIpHeader';
 
   const ofLimits = [...file.limits.values()].flatMap(({ key, plan = [] }) => [
     ...key.flat(),
     ...plan,
   ]);
   const sources = [...ofLimits, ...(file.customers ?? [])];
-  const isRead = sources.some((each) => each.kind === 'header' && canonical(each.name) === header);
+  const isRead = sources.some(
+    (each) => each.kind === 'header' && canonicalHeader(each.name) === header,
+  );
   return isRead ? 'Sluice already reads a key, a plan or a customer from this header' : undefined;
 }
 
 /** Returns one spelling for all names that an application reads as the same header. */
-function canonical(name: string): string {
+export function canonicalHeader(name: string): string {
   return name.toLowerCase().replace(/[^a-z0-9]/g, '-');
 }

@@ -12,6 +12,10 @@ import { reporter, warner } from './validation-context.ts';
 
 type Part = readonly KeySource[];
 
+/** The fix for a configuration in which {@link whyNobodyIsKnown} finds a reason. */
+export const CUSTOMERS_HINT =
+  'set customers: header:authorization|header:x-api-key, or customers: jwt:sub';
+
 /** Reports routes that can identify no customer, and limits that known customers could evade. */
 export function checkRequiredCustomers(context: ValidationContext): void {
   const { file } = context;
@@ -27,8 +31,11 @@ export function checkRequiredCustomers(context: ValidationContext): void {
     if (reason === undefined) continue;
 
     const message = `requireCustomer cannot recognize any customer: ${reason}`;
-    const hint = 'set customers: header:authorization|header:x-api-key, or customers: jwt:sub';
-    reporter(context, 'no-customers').atValue(`routes/${i}/requireCustomer`, message, hint);
+    reporter(context, 'no-customers').atValue(
+      `routes/${i}/requireCustomer`,
+      message,
+      CUSTOMERS_HINT,
+    );
   }
 
   if (customers === undefined || whyNobodyIsKnown(customers) !== undefined) return;
@@ -41,7 +48,8 @@ export function checkRequiredCustomers(context: ValidationContext): void {
   }
 }
 
-function whyNobodyIsKnown(customers: Part | undefined): string | undefined {
+/** Returns why no request can have the record of a customer, or undefined if one can. */
+export function whyNobodyIsKnown(customers: Part | undefined): string | undefined {
   if (customers === undefined)
     return 'Sluice cannot tell which part of a request identifies a customer';
   if (customers.some((source) => source.kind === 'ip' || identifiesClient(source)))

@@ -111,9 +111,11 @@ const rewriteSettings = {
   requestHeaders: headerChanges(
     value(
       'fieldTemplate',
-      { examples: ['{clientIp}'] },
+      { examples: ['{clientIp}', '{customerTeam}'] },
       'Value of the header. {clientIp}, {host} and {scheme} are replaced by the request’s ' +
-        'client IP address, host and scheme.',
+        'client IP address, host and scheme. {customerId}, {customerTeam} and {customerPlan} are ' +
+        'replaced by the ID, team and plan of the customer, and Sluice then removes the client’s ' +
+        'own header of this name on every route.',
     ),
     'requests to the upstream',
   ),

@@ -25,6 +25,8 @@ export class LimitComposition {
   readonly limits: readonly Limit[];
   /** Whether callers without the record of a customer get a 401. */
   readonly requiresCustomer: boolean;
+  /** Whether `requestHeaders` tells the upstream who the customer is. */
+  readonly namesCustomer: boolean;
   /** The priority that the route sets. It takes precedence over the priorities of plans. */
   readonly priority: Priority | undefined;
   /** The `otherwise` of each limit that has one, by the name of the limit. */
@@ -40,6 +42,7 @@ export class LimitComposition {
   constructor(limits: readonly Limit[], settings: RouteSettings = {}) {
     this.limits = limits;
     this.requiresCustomer = settings.requiresCustomer ?? false;
+    this.namesCustomer = settings.namesCustomer ?? false;
     this.priority = settings.priority;
     this.otherwise = settings.otherwise ?? NO_OTHERWISE;
     this.usageLimits = settings.usageLimits ?? [];
@@ -60,6 +63,7 @@ export class LimitComposition {
       );
     return new LimitComposition([...this.limits, ...added], {
       requiresCustomer: this.requiresCustomer || other.requiresCustomer,
+      namesCustomer: this.namesCustomer,
       priority: this.priority,
       otherwise: this.#otherwiseWith(added, other),
     });
@@ -124,11 +128,16 @@ export class LimitComposition {
     return all.every((limit) => !limit.readsRoute && hasOneCost(limit));
   }
 
+  /** Returns the composition for a route that tells the upstream who the customer is. */
+  namingCustomer(): LimitComposition {
+    return new LimitComposition(this.limits, { ...this, namesCustomer: true });
+  }
+
   /** Leaves out the limits with these names. */
   without(names: readonly string[]): LimitComposition {
     const kept = this.limits.filter(({ name }) => !names.includes(name));
-    const { requiresCustomer, priority, otherwise } = this;
-    return new LimitComposition(kept, { requiresCustomer, priority, otherwise });
+    const { requiresCustomer, namesCustomer, priority, otherwise } = this;
+    return new LimitComposition(kept, { requiresCustomer, namesCustomer, priority, otherwise });
   }
 
   /** Leaves out the limits with `deny`, including those that also ban the client. */
@@ -165,6 +174,7 @@ export class LimitComposition {
     const own = taken.limits.filter(({ name }) => !this.#has(name));
     return new LimitComposition([...others, ...own], {
       requiresCustomer: this.requiresCustomer,
+      namesCustomer: taken.route.requestHeaders?.namesCustomer ?? false,
       priority: this.priority,
       otherwise,
       earlierLimits: [...this.earlierLimits, ...this.limits],
@@ -209,6 +219,7 @@ function mayCostMore({ cost }: Limit, other: Limit): boolean {
 /** {@link LimitComposition} describes each of these settings. */
 interface RouteSettings {
   readonly requiresCustomer?: boolean;
+  readonly namesCustomer?: boolean;
   readonly priority?: Priority | undefined;
   readonly otherwise?: ReadonlyMap<string, Otherwise>;
   readonly usageLimits?: readonly Limit[];

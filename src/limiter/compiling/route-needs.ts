@@ -39,14 +39,15 @@ const API_KEYS: CredentialNames = { headers: ['x-api-key'], cookies: CREDENTIAL_
 
 /** Computes the needs of a route from its limits, and from what all routes share. */
 export function routeNeedsOf(
-  { limits, usageLimits, earlierLimits, otherwise, requiresCustomer }: LimitComposition,
+  composition: LimitComposition,
   shared: EvaluationContext & MeteringContext,
 ): RouteNeeds {
+  const { limits, usageLimits, earlierLimits, otherwise } = composition;
   const { errors, telemetry, memories } = shared;
   const reroutingLimits = otherwise.size === 0 ? undefined : [...otherwise.keys()];
   const readingLimits = [...limits, ...usageLimits, ...earlierLimits];
   return {
-    caller: callerNeedsOf([...limits, ...usageLimits], requiresCustomer),
+    caller: callerNeedsOf([...limits, ...usageLimits], composition),
     demandContext: { errors, telemetry, memories, outputLimits: limits.filter(boundsLlmOutput) },
     routeContext: { ...routeContextOf(limits, shared), reroutingLimits },
     headerLimits: limits.filter(needsOnlyHeader),
@@ -72,16 +73,21 @@ export function routeContextOf(limits: readonly Limit[], shared: EvaluationConte
 }
 
 /** Returns what a route with these limits needs to know about the sender of a request. */
-function callerNeedsOf(limits: readonly Limit[], requiresCustomer: boolean): CallerNeeds {
+function callerNeedsOf(
+  limits: readonly Limit[],
+  { requiresCustomer, namesCustomer }: LimitComposition,
+): CallerNeeds {
   const enforced = limits.filter(isEnforced);
   const strict = enforced.filter(({ onFailure }) => onFailure !== 'allow');
   return {
     readsToken: limits.some(({ needsToken }) => needsToken),
     enforcesToken: enforced.some(({ needsToken }) => needsToken),
-    enforcesCustomer: requiresCustomer || enforced.some(({ needsCustomer }) => needsCustomer),
+    enforcesCustomer:
+      requiresCustomer || namesCustomer || enforced.some(({ needsCustomer }) => needsCustomer),
     awaitsToken: strict.some(({ needsToken }) => needsToken),
-    awaitsCustomer: strict.some(({ needsCustomer }) => needsCustomer),
+    awaitsCustomer: namesCustomer || strict.some(({ needsCustomer }) => needsCustomer),
     requiresCustomer,
+    namesCustomer,
   };
 }
 

@@ -30,13 +30,3 @@ export function changedFields(fields: string[], changes: HeaderChanges | undefin
   out.push(...changes.set);
   return out;
 }
-
-/** Replaces the placeholders `{clientIp}`, `{host}` and `{scheme}` in the values to set. */
-export function withValues(
-  changes: HeaderChanges,
-  values: Readonly<Record<'clientIp' | 'host' | 'scheme', string>>,
-): HeaderChanges {
-  const insert = (text: string): string =>
-    text.replace(/\{(clientIp|host|scheme)\}/g, (_all, name: keyof typeof values) => values[name]);
-  return { ...changes, host: changes.host && insert(changes.host), set: changes.set.map(insert) };
-}
