@@ -8,15 +8,16 @@ import { LogThrottle } from '../../base/log-throttle.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
 import { OutageLog } from '../../base/logger.ts';
 import { fieldValue } from '../../base/network/flat-fields.ts';
+import { ANONYMOUS } from '../../customers/callers.ts';
 import type { AccessRules } from '../../http/access-rules.ts';
 import { checkAccess, TOKEN_HEADER } from '../../http/access-rules.ts';
 import { NO_STORE } from '../../http/problems/http-errors.ts';
 import { PROBLEM_TYPE, ProblemError, problemBody } from '../../http/problems/problem-error.ts';
-import type { RequestDecision } from '../../limiter/deciding/request-decision.ts';
 import { INTERNAL_ERROR } from '../../limiter/responses/problem.ts';
 import { LimiterWait } from '../../proxy/limiter-wait.ts';
 import type { PendingRequest, Respond, Service } from '../../proxy/service.ts';
-import type { RequestDecider, WaitFactory } from './forward-auth.ts';
+import { customerFields } from './customer-fields.ts';
+import type { AuthDecision, RequestDecider, WaitFactory } from './forward-auth.ts';
 import { statusFor } from './forward-auth.ts';
 import { nginxFields } from './nginx-fields.ts';
 import { AmbiguousOriginal, originalRequest } from './original-request.ts';
@@ -68,10 +69,10 @@ export function forwardAuthService(
       respond(status, is403 ? nginxFields(fields) : fields, Buffer.from(text).toString('latin1'));
     };
 
-    const decided = ({ response: denial, headers, charges }: RequestDecision): void => {
+    const decided = ({ response: denial, headers, charges, caller }: AuthDecision): void => {
       charges?.settle();
       if (denial === undefined) {
-        send(200, headers);
+        send(200, [...headers, ...customerFields(caller ?? ANONYMOUS)]);
         return;
       }
 

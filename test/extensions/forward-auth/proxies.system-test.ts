@@ -1,11 +1,13 @@
 /** Forward auth for real proxies, with the configurations in docs/guides/keep-your-proxy.md. */
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { after, before, describe, it } from 'node:test';
 import { createServer } from '../../../src/base/network/http.ts';
+import { hashText } from '../../../src/request/keys/key-hash.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
@@ -86,25 +88,68 @@ const EVASIONS: readonly (readonly string[])[] = [
   ].map((fields) => [ORDERS, HOST, ...fields]),
 ];
 
+/** The registered customers by their keys. Caddy must not take the braces for a placeholder. */
+const CUSTOMERS = { member: { team: 'Müller {env.HOME}', plan: 'pro' }, single: { plan: 'pro' } };
+
+/** The customer headers with a value that the application must get for each key. */
+const NAMED: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  member: {
+    'x-customer-id': `credential=${hashText('member')}`,
+    'x-customer-team': 'M%C3%BCller%20{env.HOME}',
+    'x-customer-plan': 'pro',
+  },
+  single: { 'x-customer-id': `credential=${hashText('single')}`, 'x-customer-plan': 'pro' },
+  stranger: {},
+};
+
+/** The header lines with which a client tries to choose or to hide its identity. */
+const FORGERIES: readonly (readonly string[])[] = [
+  ['X-Customer-Id: forged', 'x-customer-team: forged', 'X-CUSTOMER-PLAN: forged'],
+  ['X-Customer-Team:', 'X-Customer-Team: forged'],
+  ['X_Customer_Team: forged'],
+  ['X-Customer-Team:', 'X-Customer_Team: forged'],
+  ['X.Customer.Team: forged'],
+  ['Connection: X-Customer-Id, x-customer-team', 'Connection: X-Customer-Plan'],
+  ['Connection: X-Customer-Team', 'X-Customer-Team: forged'],
+  ['Connection: X_Customer_Team', 'X_Customer_Team: forged'],
+  ['Connection: Upgrade, X-Customer-Team', 'Upgrade: websocket', 'X-Customer-Team: forged'],
+];
+
 /** Starts Sluice with forward auth on `checksPort`, which requires `token` if there is one. */
-function startSluice(checksPort: number, token?: string): Promise<Gateway> {
-  return startAsChildProcess({
+async function startSluice(checksPort: number, token?: string): Promise<Gateway> {
+  const sluice = await startAsChildProcess({
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
       forwardAuth: { listen: `127.0.0.1:${checksPort}`, token },
       workers: 2,
+      customers: 'header:x-api-key',
       upstreams: { unused: { servers: ['http://127.0.0.1:9'] } },
       routes: [
         { match: { host: 'example.com', path: '/api/*' }, upstream: 'unused', limits: ['per-key'] },
         { match: { method: 'DELETE' }, upstream: 'unused', limits: ['closed'] },
       ],
       limits: {
-        'per-key': { key: 'header:x-api-key', rate: `${RATE}/1h` },
+        'per-key': {
+          key: 'header:x-api-key',
+          rate: `${RATE}/1h`,
+          plans: { pro: { rate: '9999/1h' } },
+        },
         closed: { match: { method: 'DELETE' }, deny: true },
       },
     },
   });
+  for (const [key, customer] of Object.entries(CUSTOMERS)) {
+    const { status } = await request({
+      port: sluice.adminPort,
+      method: 'PUT',
+      path: `/v1/customers/${key}`,
+      headers: { 'Content-Type': 'application/json' },
+      body: JSON.stringify(customer),
+    });
+    assert.equal(status, 200);
+  }
+  return sluice;
 }
 
 describe('forward auth with the documented configuration', () => {
@@ -160,6 +205,7 @@ describe('forward auth with the documented configuration', () => {
     port: number,
     files: Readonly<Record<string, string>>,
     args: readonly string[],
+    readyStatus = 200,
   ): Promise<void> => {
     const dir = temporaryFolder('proxies');
     mkdirSync(join(dir, 'temp'));
@@ -179,7 +225,7 @@ describe('forward auth with the documented configuration', () => {
     });
     await eventually(
       `${program} responds`,
-      async () => (await send(port, `${port}-ready`)).status === 200,
+      async () => (await send(port, `${port}-ready`)).status === readyStatus,
     );
   };
 
@@ -239,7 +285,41 @@ describe('forward auth with the documented configuration', () => {
     assert.equal(unlimited.header('ratelimit') ?? '', '');
   };
 
-  const startNginx = (t: TestContext, port: number, servers: string): Promise<void> => {
+  /** Returns the customer headers with a value in each request that reaches the application. */
+  const namedFor = async (t: TestContext, port: number, key: string, lines: readonly string[]) => {
+    received.length = 0;
+    // A stranger gets a new key each time, so that no 429 hides a forgery.
+    const sent = key in CUSTOMERS ? key : randomUUID();
+    const head = ['GET /api/who HTTP/1.1', HOST, `X-Api-Key: ${sent}`, ...lines];
+    await rawRequest(t, port, `${head.join('\r\n')}\r\n\r\n`);
+    return received.map((json) => {
+      const fields = Object.entries(JSON.parse(json));
+      return Object.fromEntries(fields.filter(([name, value]) => /customer/.test(name) && value));
+    });
+  };
+
+  /** Asserts that a request reaches the application with its true customer, or not at all. */
+  const assertNoForgery = async (t: TestContext, port: number, named = NAMED): Promise<void> => {
+    for (const [key, expected] of Object.entries(named)) {
+      assert.deepEqual(await namedFor(t, port, key, []), [expected]);
+      assert.deepEqual(await namedFor(t, port, key, ['X-Customer-Team: forged']), [expected]);
+      for (const lines of FORGERIES) {
+        const arrived = await namedFor(t, port, key, lines);
+        if (arrived.length > 0) assert.deepEqual(arrived, [expected], `${key}: ${lines}`);
+      }
+    }
+  };
+
+  const assertNothingArrives = async (t: TestContext, port: number): Promise<void> => {
+    for (const lines of FORGERIES) assert.deepEqual(await namedFor(t, port, 'member', lines), []);
+  };
+
+  const startNginx = (
+    t: TestContext,
+    port: number,
+    servers: string,
+    readyStatus?: number,
+  ): Promise<void> => {
     const temp = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
       (name) => `${name}_temp_path DIR/temp/${name};`,
     );
@@ -248,14 +328,14 @@ describe('forward auth with the documented configuration', () => {
       `http { access_log off; ${temp.join(' ')}`;
     const named = servers.replace('location / {', 'server_name example.com; location / {');
     const files = { 'nginx.conf': `${around} ${named} ${documented('default_server', port)} }` };
-    return startFrontProxy(t, requireServer('nginx'), port, files, [
-      '-p',
-      'DIR',
-      '-c',
-      'DIR/nginx.conf',
-      '-e',
-      'DIR/error.log',
-    ]);
+    return startFrontProxy(
+      t,
+      requireServer('nginx'),
+      port,
+      files,
+      ['-p', 'DIR', '-c', 'DIR/nginx.conf', '-e', 'DIR/error.log'],
+      readyStatus,
+    );
   };
 
   /** The configuration of nginx that allows requests while Sluice is unreachable. */
@@ -271,6 +351,21 @@ describe('forward auth with the documented configuration', () => {
     assert.match(allowed.header('ratelimit') ?? '', /^"per-key";a=3;/);
     assert.equal(denied.header('content-type'), 'application/problem+json');
     await assertNoEvasion(t, port);
+    await assertNoForgery(t, port);
+  });
+
+  it('nginx names the customer after an internal redirect, and with underscores', async (t) => {
+    const port = await freePort();
+    const redirect = 'location = /api/who { try_files /missing /index; }';
+    const servers = documented('auth_request', port).replace('location @denied', `${redirect} $&`);
+    await startNginx(t, port, `underscores_in_headers on; ignore_invalid_headers off; ${servers}`);
+    await assertNoForgery(t, port);
+  });
+
+  it('nginx forwards nothing while Sluice is unreachable', async (t) => {
+    const port = await freePort();
+    await startNginx(t, port, documented('auth_request', port, await freePort()), 500);
+    await assertNothingArrives(t, port);
   });
 
   it('nginx with @unchecked, which no client can trigger', async (t) => {
@@ -284,13 +379,19 @@ describe('forward auth with the documented configuration', () => {
     const port = await freePort();
     await startNginx(t, port, failingOpen(port, await freePort()));
     assert.equal((await send(port, 'any')).text(), 'hello');
+    await assertNoForgery(t, port, { member: {} });
   });
 
   /** Starts Caddy with a site block for example.com. */
-  const startCaddy = (t: TestContext, port: number, block: string): Promise<void> => {
+  const startCaddy = (
+    t: TestContext,
+    port: number,
+    block: string,
+    readyStatus?: number,
+  ): Promise<void> => {
     const local = block.replace('example.com {', `http://example.com:${port} {`);
     const files = { Caddyfile: `{\n\tadmin off\n}\n${local}`, 'index.php': '' };
-    return startFrontProxy(t, requireServer('caddy'), port, files, ['run']);
+    return startFrontProxy(t, requireServer('caddy'), port, files, ['run'], readyStatus);
   };
 
   it('Caddy', async (t) => {
@@ -301,6 +402,13 @@ describe('forward auth with the documented configuration', () => {
     assert.match(denied.text(), /"violated-policies":\["per-key"\]/);
     await assertNoEvasion(t, port);
     assert.equal((await send(port, String(port), '/api/orders?deniedStatus=403')).status, 429);
+    await assertNoForgery(t, port);
+  });
+
+  it('Caddy forwards nothing while Sluice is unreachable', async (t) => {
+    const port = await freePort();
+    await startCaddy(t, port, documented('forward_auth', port, await freePort()), 502);
+    await assertNothingArrives(t, port);
   });
 
   /** Directives of existing sites. `APP` stands for the address of the application. */
@@ -326,6 +434,7 @@ describe('forward auth with the documented configuration', () => {
       assert.equal((await request({ port, path: '/api/orders', headers })).text(), 'hello');
       assert.equal((await request({ port, method: 'DELETE', headers })).status, 403);
       assert.equal((await send(port, String(port), '/other')).status, 200);
+      await assertNoForgery(t, port);
     });
   }
 
@@ -338,19 +447,42 @@ describe('forward auth with the documented configuration', () => {
     assert.match(allowed.header('ratelimit') ?? '', /^"per-key";a=3;/);
   });
 
+  const startTraefik = (
+    t: TestContext,
+    port: number,
+    checksPort: number,
+    readyStatus?: number,
+  ): Promise<void> => {
+    const service = `  services: { app: { loadBalancer: { servers: [{ url: "${siteUrl()}" }] } } }`;
+    const recipe = documented('forwardAuth:\n        address', port, checksPort);
+    const files = { 'dynamic.yaml': `${recipe}${service}\n` };
+    return startFrontProxy(
+      t,
+      requireServer('traefik'),
+      port,
+      files,
+      [
+        `--entryPoints.web.address=127.0.0.1:${port}`,
+        '--providers.file.filename=DIR/dynamic.yaml',
+        '--global.checkNewVersion=false',
+      ],
+      readyStatus,
+    );
+  };
+
+  it('Traefik forwards nothing while Sluice is unreachable', async (t) => {
+    const port = await freePort();
+    await startTraefik(t, port, await freePort(), 500);
+    await assertNothingArrives(t, port);
+  });
+
   it('Traefik, whose token reaches neither the application nor the client', async (t) => {
     const checksPort = await freePort();
     await using _guarded = await startSluice(checksPort, TOKEN);
     const port = await freePort();
-    const service = `  services: { app: { loadBalancer: { servers: [{ url: "${siteUrl()}" }] } } }`;
-    const recipe = documented('forwardAuth:\n        address', port, checksPort);
-    const files = { 'dynamic.yaml': `${recipe}${service}\n` };
+    await startTraefik(t, port, checksPort);
+    await assertNoForgery(t, port);
     received.length = 0;
-    await startFrontProxy(t, requireServer('traefik'), port, files, [
-      `--entryPoints.web.address=127.0.0.1:${port}`,
-      '--providers.file.filename=DIR/dynamic.yaml',
-      '--global.checkNewVersion=false',
-    ]);
     const [allowed, denied] = await exhaust(port);
     assert.match(denied.text(), /"violated-policies":\["per-key"\]/);
     await assertNoEvasion(t, port);
