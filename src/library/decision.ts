@@ -1,11 +1,13 @@
 /** Turns an evaluation into the decision that `take` and `reserve` return. */
 import type { Evaluation } from '../limiter/evaluation.ts';
+import type { CustomerFields } from './customer-fields.ts';
 import type { Decision } from './types/index.d.ts';
 
 /** The wait after a denial without a counter, such as the denial of a blocked key. */
 const DEFAULT_RETRY_MS = 60_000;
 
-export function decisionOf(evaluation: Evaluation): Decision {
+/** Returns the decision of an evaluation, with the fields of the customer if there is one. */
+export function decisionOf(evaluation: Evaluation, customer?: CustomerFields): Decision {
   const { isAllowed, remaining, denied, shadowDenied } = evaluation;
   return {
     allowed: isAllowed,
@@ -13,6 +15,7 @@ export function decisionOf(evaluation: Evaluation): Decision {
     remaining,
     resetMs: resetTimeOf(evaluation),
     denied: [...denied, ...shadowDenied],
+    ...customer,
   };
 }
 

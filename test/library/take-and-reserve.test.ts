@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { createLimiter } from '../../src/library/index.ts';
 import type { Decision, LimiterOptions } from '../../src/library/types/index.d.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import type { Redis } from '../support/servers/redis.ts';
@@ -91,7 +92,7 @@ describe('take', () => {
     await limiter.close();
   });
 
-  it('applies the plan that a customer has at the gateway', async () => {
+  it('applies the plan that a customer has at the gateway, and names the customer', async () => {
     await using redis = await startRedis();
     const api = { key: 'header:x-api-key', rate: '5/1m', plans: { pro: { rate: '50/1m' } } };
     const config = {
@@ -103,12 +104,23 @@ describe('take', () => {
     const change = {
       method: 'PUT',
       headers: { 'content-type': 'application/json' },
-      body: '{"plan":"pro"}',
+      body: '{"plan":"pro","team":"Müller & Co"}',
     };
     assert.equal((await fetch(`${gateway.adminUrl}/v1/customers/key-1`, change)).status, 200);
     const limiter = createLimiter(gateway.configFile);
     assert.equal((await limiter.take('key-1')).remaining, 49);
     assert.equal((await limiter.take('key-2')).remaining, 4);
+
+    const customerIn = (decision: object): object =>
+      Object.fromEntries(Object.entries(decision).filter(([name]) => name.startsWith('customer')));
+    const customerId = `credential=${hashText('key-1')}`;
+    const expected = { customerId, customerTeam: 'Müller & Co', customerPlan: 'pro' };
+    assert.deepEqual(customerIn(await limiter.take('key-1')), expected);
+    assert.deepEqual(customerIn(await limiter.reserve('key-1', { cost: 51 })), expected);
+    // Neither the option `plan` nor a customer's ID turns a key into a customer.
+    for (const key of ['key-2', customerId, hashText('key-1'), 'key%2D1']) {
+      assert.deepEqual(customerIn(await limiter.take(key, { plan: 'pro' })), {});
+    }
     await limiter.close();
   });
 

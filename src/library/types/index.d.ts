@@ -311,6 +311,15 @@ export interface Decision {
    * Names of the limits that deny the call, and of the limits in shadow mode that would deny it.
    */
   readonly denied: readonly string[];
+  /**
+   * The ID of the customer whose key the call names, as the admin API lists it. It is absent if the
+   * key is not registered or has expired. The ID changes when the key is rotated.
+   */
+  readonly customerId?: string;
+  /** The team of that customer, if it has one. */
+  readonly customerTeam?: string;
+  /** The plan of that customer, or else the plan of its team. It ignores the option `plan`. */
+  readonly customerPlan?: string;
 }
 
 export interface Reservation extends Decision {

@@ -1,0 +1,39 @@
+/** Finds the customer that the keys of a call name, for the decision of `take` and `reserve`. */
+import type { Config } from '../config/config.ts';
+import { clientsIn } from '../customers/key-owners.ts';
+import type { Records } from '../customers/records/records.ts';
+import { remembered } from '../request/remembered.ts';
+import type { KeyTexts } from './key-texts.ts';
+import type { Decision } from './types/index.d.ts';
+
+/** The fields of a decision that describe a customer. A field without a value is absent. */
+export type CustomerFields = Pick<Decision, 'customerId' | 'customerTeam' | 'customerPlan'>;
+
+/** Returns the fields of the first registered customer that one of the keys names, if any. */
+export type CustomerFinder = (keys: KeyTexts) => CustomerFields | undefined;
+
+/** Prepares the search for the keys of these limits. */
+export function customerFinder(limits: Config['limits'], records: Records): CustomerFinder {
+  const clientsByLimit = new Map(
+    Array.from(limits, ([name, { key }]) => [name, remembered((text) => clientsIn(text, key))]),
+  );
+
+  return (keys) => {
+    if (records.size === 0) return undefined;
+
+    for (const [limit, key] of keys) {
+      for (const customerId of clientsByLimit.get(limit)?.(key) ?? []) {
+        const customer = records.ofClient('customer', customerId);
+        if (customer === undefined) continue;
+
+        const { team, plan } = records.withTeamPlan(customer);
+        return {
+          customerId,
+          ...(team !== undefined && { customerTeam: team }),
+          ...(plan !== undefined && { customerPlan: plan }),
+        };
+      }
+    }
+    return undefined;
+  };
+}
