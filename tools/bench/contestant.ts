@@ -34,6 +34,8 @@ export interface Setting {
   readonly accessLog?: boolean;
   /** Port at which Sluice answers forward auth. */
   readonly forwardAuth?: number;
+  /** Sluice knows customers and {@link PLAN}. With `named`, it tells the upstream who calls. */
+  readonly customers?: 'registered' | 'named';
   /** Another checkout of Sluice to run instead of this one. */
   readonly checkout?: string;
 }
@@ -66,6 +68,12 @@ export type StartProxy = (setting: Setting) => Promise<Running>;
 
 /** The default window of limits. It is long, so that few runs include the end of a window. */
 export const WINDOW_SECONDS = 3_600;
+
+/** The number of API keys in a load, from `client-0` on. */
+export const CLIENTS = 1_000;
+
+/** The plan of all customers. It has the default numbers of the limit. */
+export const PLAN = 'pro';
 
 /** The requests per minute that the README allows for each API key and for each IP address. */
 export const README_RATES = { perKey: 600, perAddress: 3_000 };

@@ -5,6 +5,7 @@ import type { KeyPair } from '../../test/support/inputs/certificates.ts';
 import { TINY_REQUEST } from '../../test/support/inputs/request-shapes.ts';
 import type { Redis } from '../../test/support/servers/redis.ts';
 import type { StartProxy, Upstream } from './contestant.ts';
+import { CLIENTS } from './contestant.ts';
 import type { DecisionTime } from './decision-time.ts';
 import { watchDecisionTime } from './decision-time.ts';
 import { assertNegotiated } from './negotiation.ts';
@@ -61,7 +62,7 @@ function paths({ large, throttled }: Scenario): string[] {
   const path = large === true ? '/64k' : '/';
   if (throttled === 'all') return [`${path}?busy`];
 
-  return Array.from({ length: 1_000 }, (_, client) => [
+  return Array.from({ length: CLIENTS }, (_, client) => [
     ...(throttled === 'most'
       ? Array.from({ length: 9 }, (_, i) => `${path}?busy-${(client * 9 + i) % 10}`)
       : []),

@@ -19,6 +19,7 @@ import { startNginx } from './contestants/nginx.ts';
 import { onCluster } from './contestants/on-cluster.ts';
 import { startSluice } from './contestants/sluice.ts';
 import { startTraefik } from './contestants/traefik.ts';
+import { startSluiceWithCustomers, startSluiceWithTeams } from './contestants/with-customers.ts';
 
 /** A kind of traffic, and the proxies that are compared under it. */
 export interface Scenario
@@ -132,6 +133,16 @@ export const SCENARIOS: readonly Scenario[] = [
     counters: 'redis',
     request: API_REQUEST,
     proxies: { 'nginx + Lua': startNginx, Sluice: startSluice },
+  },
+  {
+    id: 'customers',
+    title: 'Limit in Redis, API call of a customer',
+    counters: 'redis',
+    request: API_REQUEST,
+    proxies: {
+      Sluice: startSluiceWithCustomers,
+      'Sluice, team and 3 placeholders': startSluiceWithTeams,
+    },
   },
   {
     id: 'redis-log',

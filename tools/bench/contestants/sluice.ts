@@ -2,10 +2,15 @@
 import { join } from 'node:path';
 import { startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
 import type { Running, Setting } from '../contestant.ts';
-import { WINDOW_SECONDS } from '../contestant.ts';
+import { PLAN, WINDOW_SECONDS } from '../contestant.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const PEER_SECRET = 'a secret of this benchmark on loopback';
+const CUSTOMER_HEADERS = {
+  'X-Customer-Id': '{customerId}',
+  'X-Customer-Team': '{customerTeam}',
+  'X-Customer-Plan': '{customerPlan}',
+};
 
 /** The settings for a Redis that is slow or down. An omitted setting has Sluice's default. */
 interface FailureSettings {
@@ -27,7 +32,10 @@ export async function startSluice(setting: Setting, failure = REQUIRE_REDIS): Pr
     accessLog = false,
     checkout = ROOT,
   } = setting;
-  const { forwardAuth, mesh } = setting;
+  const { forwardAuth, mesh, customers } = setting;
+  // The contestants of a scenario share a Redis, in which their records must stay apart.
+  const prefix = customers && { keyPrefix: customers };
+  const naming = customers === 'named' && { requestHeaders: { set: CUSTOMER_HEADERS } };
   const { timeout } = failure;
   const limits = limitsOf(setting, failure);
   const redirection = accessLog ? outputTo(join(setting.dir, 'access.log')) : [];
@@ -41,7 +49,9 @@ export async function startSluice(setting: Setting, failure = REQUIRE_REDIS): Pr
       ...(forwardAuth === undefined ? {} : { forwardAuth: { listen: `127.0.0.1:${forwardAuth}` } }),
       ...(tls ? { tls: { certificates: [{ cert: certificate.cert, key: certificate.key }] } } : {}),
       log: { level: 'warn', access: accessLog ? 1 : 'off' },
-      ...(counters === 'redis' ? { redis: { ...redisAddresses(setting), timeout } } : {}),
+      ...(counters === 'redis'
+        ? { redis: { ...redisAddresses(setting), timeout, ...prefix } }
+        : {}),
       ...(mesh && {
         peers: { listen: mesh.listen, secret: PEER_SECRET, discovery: { hosts: mesh.hosts } },
       }),
@@ -51,7 +61,7 @@ export async function startSluice(setting: Setting, failure = REQUIRE_REDIS): Pr
           http2: upstreamHttp2,
         },
       },
-      routes: [{ upstream: 'backend', limits: Object.keys(limits) }],
+      routes: [{ upstream: 'backend', limits: Object.keys(limits), ...naming }],
       ...(counters === undefined ? {} : { limits }),
     },
   });
@@ -72,7 +82,8 @@ function limitsOf(setting: Setting, { onFailure }: FailureSettings) {
   const { counters, limit, windowSeconds = WINDOW_SECONDS, moreRates = [], mesh } = setting;
   if (counters === undefined) return {};
 
-  const common = { onFailure, ...(mesh && { sharing: 'mesh' }) };
+  const plans = setting.customers && { plans: { [PLAN]: {} } };
+  const common = { onFailure, ...(mesh && { sharing: 'mesh' }), ...plans };
   const rate = [...moreRates, `${limit}/${windowSeconds}s`];
   return { 'per-key': { key: 'header:x-api-key', rate, ...common } };
 }
