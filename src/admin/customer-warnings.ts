@@ -1,8 +1,12 @@
 /** Warns if the record of a customer conflicts with the records of other customers. */
 import { isSameLabel } from '../customers/records/label-index.ts';
 import type { Customer } from '../customers/records/record.ts';
+import { hasPassedOnLabel, isRetired } from '../customers/rotations.ts';
 import { escapeValue } from '../request/keys/key-text.ts';
 import type { AdminDeps } from './admin-deps.ts';
+
+const STILL_REFUSED =
+  'this key has been rotated, so it is still refused (sluice customer unrotate lets it in again)';
 
 /**
  * Returns the warnings about a stored change of one customer. Only changed fields are checked, so
@@ -19,6 +23,7 @@ export function customerWarnings(
   return [
     hasNewLabel ? sameLabelWarning(client, label, deps) : undefined,
     hasNewTeamOrPlan ? differentPlansWarning(team, deps) : undefined,
+    isRetired(client, deps.records) ? STILL_REFUSED : undefined,
   ].filter((warning) => warning !== undefined);
 }
 
@@ -27,9 +32,11 @@ function sameLabelWarning(
   label: string,
   { records }: AdminDeps,
 ): string | undefined {
+  if (hasPassedOnLabel(client, records)) return undefined;
+
   const other = records.customersWithLabel(label).find((each) => {
     const otherLabel = records.ofClient('customer', each)?.label ?? '';
-    return each !== client && isSameLabel(otherLabel, label);
+    return each !== client && isSameLabel(otherLabel, label) && !hasPassedOnLabel(each, records);
   });
   if (other === undefined) return undefined;
 

@@ -5,6 +5,7 @@
  * but two changes depend on the previous value: an edit of some fields of a customer, and a block
  * with an end, which must not shorten another block. Redis refuses such a change if it has a newer
  * version. But Redis may have lost that version, and peers have no store that could refuse it.
+ * A rotation, whose grace period must not be extended, is treated like such a block.
  *
  * These two changes therefore store their basis with their value. A replica that has seen both the
  * change and a version that the change has missed derives a third version, which replaces both:
@@ -21,7 +22,7 @@ import type { RecordValue } from './record.ts';
 import type { RecordBasis, RecordVersion, StoredValue } from './record-format.ts';
 import { parseRecordId } from './record-format.ts';
 import { VERSIONS_PER_MS } from './record-order.ts';
-import { isLonger } from './revocation-rules.ts';
+import { isStricter, shutsOut } from './revocation-rules.ts';
 
 /** In a basis, this stands for the record's own version, which only the store can assign. */
 const OWN_VERSION = 0;
@@ -60,8 +61,8 @@ export function reconcile(winner: RecordVersion, loser: RecordVersion): RecordVe
     version + 1 / VERSIONS_PER_MS,
     derived,
   ];
-  if (parseRecordId(storedId)?.kind === 'block') {
-    return loserValue !== null && isLonger(loserValue, value) ? derive(loserValue) : winner;
+  if (shutsOut(parseRecordId(storedId)?.kind)) {
+    return loserValue !== null && isStricter(loserValue, value) ? derive(loserValue) : winner;
   }
   if (loserValue === null) return derive(null);
 

@@ -17,6 +17,7 @@ import { winsOver } from './record-order.ts';
 import { RECORDS_PER_ITERATION } from './record-replica.ts';
 import type { Cursor, RedisRecords } from './redis-records.ts';
 import { READ_PAGE, WRITE_PAGE } from './redis-records.ts';
+import { shutsOut } from './revocation-rules.ts';
 
 /**
  * After a step that has repaired nothing, each instance pauses for this multiple of the step's
@@ -170,7 +171,7 @@ export class RecordRepair {
   }
 }
 
-/** Without a deletion or a block, an instance that starts would serve a client that is shut out. */
+/** Without a revocation, an instance that starts would serve a client that is shut out. */
 function isUrgent([storedId, , value]: RecordVersion): boolean {
-  return value === null || parseRecordId(storedId)?.kind === 'block';
+  return value === null || shutsOut(parseRecordId(storedId)?.kind);
 }

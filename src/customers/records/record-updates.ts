@@ -8,7 +8,7 @@ import { formatRecordId } from './record-format.ts';
 import { hasExpired } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import { stopIfAbandoned } from './record-store.ts';
-import { isRevocation, revokes } from './revocation-rules.ts';
+import { isRevocation, revokes, shutsOut } from './revocation-rules.ts';
 
 /** How to change one record. */
 export interface RecordUpdate<Value extends RecordValue> {
@@ -108,7 +108,7 @@ export class RecordUpdates {
         // Redis also skips the retry of a write that has timed out but succeeded. And the other
         // change may have left nothing to do, as a longer block does. A block still needs a version
         // that is newer than its request, and the first conflict may be with an older version.
-        const needsVersion = round === 1 && attempt.id.kind === 'block' && attempt.after !== null;
+        const needsVersion = round === 1 && shutsOut(attempt.id.kind) && attempt.after !== null;
         const isDone = (each: Attempt<Value>): boolean => !needsVersion && this.#hasValueOf(each);
 
         if (!skipped.has(attempt.change.storedId) || isDone(attempt)) {
@@ -153,7 +153,7 @@ export class RecordUpdates {
   }
 }
 
-/** Adds a basis to the two kinds of values that depend on the known version. */
+/** Adds a basis to the values that depend on the known version. */
 function withBasis(
   { id, fields }: Pick<RecordUpdate<RecordValue>, 'id' | 'fields'>,
   value: RecordValue | null,
@@ -163,5 +163,6 @@ function withBasis(
   if (fields && known) return { ...value, basis: basisOfEdit(known, fields) };
 
   const isTemporaryBlock = id.kind === 'block' && value.expires !== undefined;
-  return isTemporaryBlock ? { ...value, basis: basisOfBlock(known) } : value;
+  const mustNotWeaken = isTemporaryBlock || id.kind === 'rotation';
+  return mustNotWeaken ? { ...value, basis: basisOfBlock(known) } : value;
 }

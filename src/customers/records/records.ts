@@ -344,10 +344,21 @@ export class Records {
     return members.filter((client) => this.ofClient('customer', client) !== undefined);
   }
 
-  /** Returns the IDs of the unexpired customers in a team that name no plan of their own. */
+  /** Returns the IDs of a team's customers that have neither expired nor been rotated. */
+  keysOfTeam(name: string): string[] {
+    const members = this.#teamIndex().membersOf(name);
+    return members.filter((client) => this.#isInUse(client));
+  }
+
+  /** Returns those {@link keysOfTeam} that name no plan of their own. */
   heirsOfTeam(name: string): string[] {
     const members = [...this.#teamIndex().membersWithoutPlan(name)];
-    return members.filter((client) => this.ofClient('customer', client) !== undefined);
+    return members.filter((client) => this.#isInUse(client));
+  }
+
+  /** The record of a rotated key stays for invoices, but its successor stands for the customer. */
+  #isInUse(client: string): boolean {
+    return this.ofClient('customer', client) !== undefined && !this.#clients.rotation.has(client);
   }
 
   /** Returns a customer with the plan of its team, unless it names a plan of its own. */
@@ -365,9 +376,8 @@ export class Records {
    * @param team the team as a key writes it, or its hash if it is long
    */
   plansOfTeam(team: string): (string | undefined)[] {
-    const isValid = (client: string) => this.ofClient('customer', client) !== undefined;
     const inherited = this.teamWithKey(team)?.plan;
-    const plans = this.#teamIndex().plansOf(team, isValid);
+    const plans = this.#teamIndex().plansOf(team, (client) => this.#isInUse(client));
     return inherited === undefined ? plans : [...new Set(plans.map((plan) => plan ?? inherited))];
   }
 
@@ -402,6 +412,11 @@ export class Records {
     const counts = new Map<string, number>();
     for (const plan of index.plans()) {
       if (!known.has(plan)) counts.set(plan, index.count(plan, this.#clock.now()));
+    }
+    for (const client of counts.size === 0 ? [] : this.#clients.rotation.keys()) {
+      const { plan = '' } = this.ofClient('customer', client) ?? {};
+      const customers = counts.get(plan);
+      if (customers !== undefined) counts.set(plan, customers - 1);
     }
     for (const { name, plan } of this.#clients.team.values()) {
       if (plan === undefined || known.has(plan)) continue;
