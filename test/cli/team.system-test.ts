@@ -1,0 +1,68 @@
+/** `sluice team`, with a token that has only the scope `customers`. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { hashText } from '../../src/request/keys/key-hash.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
+import { startTeamShop } from '../support/instances/team-shop.ts';
+
+const TOKEN = 'a-token-long-enough';
+
+describe('sluice team', () => {
+  it('creates a team, says where a change does not apply, lists and removes it', async () => {
+    const tokens = { billing: { token: TOKEN, may: ['customers'] } };
+    await using shop = await startTeamShop({ admin: { listen: '127.0.0.1:0', tokens } });
+    const run = (...args: readonly string[]) =>
+      runSluice(['team', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`], {
+        env: { SLUICE_ADMIN_TOKEN: TOKEN },
+      });
+    const addKey = (key: string, fields: object) =>
+      shop.admin('PUT', `/v1/customers/${key}`, fields, { authorization: `Bearer ${TOKEN}` });
+
+    assert.deepEqual(await run('set', 'acme', '--label', 'ACME Corp'), {
+      code: 0,
+      stdout: 'added team acme (ACME Corp)\nno key is in this team yet\n',
+      stderr: '',
+    });
+
+    await addKey('a', { team: 'acme' });
+    await addKey('b', { team: 'acme', plan: 'max', label: 'CI\u001b[2J' });
+    await shop.useUp('a');
+    const { stdout } = await run('set', 'acme', '--plan', 'pro', '--first-day', '17');
+    const lines = stdout.split('\n');
+    assert.deepEqual(lines.slice(0, 3), [
+      'changed team acme (ACME Corp, plan pro, first-day 17)',
+      '  plan: (none) -> pro',
+      '  first-day: (none) -> 17',
+    ]);
+    assert.match(lines[3] ?? '', /^these keys keep their own plan/);
+    assert.ok(lines[4]?.startsWith(`  credential=${hashText('b')} (CI`));
+    assert.ok(!stdout.includes('\u001b'));
+    assert.equal(lines[6], '  monthly: 2090-02-01T00:00:00.000Z to 2090-02-17T00:00:00.000Z');
+
+    assert.match((await run('list')).stdout, /^acme +ACME Corp +pro +17 +2$/m);
+
+    const refused = await run('remove', 'acme');
+    assert.equal(refused.code, 1);
+    assert.match(refused.stderr, /1 key inherits the plan of this team/);
+
+    await run('set', 'acme', '--clear', 'plan');
+    assert.equal(
+      (await run('remove', 'acme')).stdout,
+      'removed team acme (ACME Corp, first-day 17)\n' +
+        '2 keys stay in this team (see sluice customer list --team)\n',
+    );
+  });
+
+  it('refuses wrong flags before it calls an instance', async () => {
+    for (const [args, cause] of [
+      [['acme'], /nothing to change/],
+      [['acme', '--plan', ''], /--plan is empty/],
+      [['acme', '--clear', 'team'], /use one of label, plan, first-day/],
+      [['', '--plan', 'pro'], /name of the team is empty/],
+    ] as const) {
+      const { code, stderr } = await runSluice(['team', 'set', ...args]);
+      assert.equal(code, 2);
+      assert.match(stderr, cause);
+    }
+  });
+});
