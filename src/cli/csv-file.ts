@@ -8,8 +8,7 @@ import type { Options } from 'csv-parse/sync';
 import { CsvError, parse } from 'csv-parse/sync';
 import { withoutFormulaGuard } from '../admin/csv.ts';
 import { reasonOf } from '../base/errors.ts';
-import { printable } from '../base/text/printable.ts';
-import { didYouMean } from '../base/text/suggest.ts';
+import { suggest } from '../base/text/suggest.ts';
 
 const DELIMITERS = [',', ';', '\t'];
 /** The header must be among this many rows at the top of the file. */
@@ -19,6 +18,8 @@ const MAX_FILE_MIB = 32;
 const MIB = 1024 * 1024;
 /** Matches a name that is too plain to be an API key. */
 const PLAIN_NAME = /^[\p{L} _.()-]{1,24}$/u;
+/** A name that shares this many first letters with a column may be meant as that column. */
+const STEM_LENGTH = 5;
 const SAVE_AS_CSV = 'in the spreadsheet, save it as "CSV UTF-8"';
 
 const SYNTAX: Options = {
@@ -98,14 +99,14 @@ export function parseCsvFile<Column extends string>(
 
   const rows: CsvRow<Column>[] = [];
   const errors: RowError[] = [];
-  const warnings: string[] = [];
+  const warnings = ignoreUnknownColumns(header, columns, format.columns);
   forEachRow(text, { delimiter: header.delimiter }, (row) => {
     const { number } = row;
     if (number < header.number) warnings.push(skipTitle(row, header));
     if (number <= header.number) return;
 
     if (rows.length + errors.length === format.maxRows) throw tooManyRows(format);
-    const message = whyRowDoesNotFit(row, columns);
+    const message = whyRowDoesNotFit(row, header);
     if (message === undefined) rows.push({ number, cells: namedCells(row, columns, format) });
     else errors.push({ number, message });
   });
@@ -206,29 +207,49 @@ function columnNamed<Column extends string>(
 }
 
 /**
- * Returns the column at each position, or `undefined` where the header is empty.
- * @throws Error if a name is repeated or unknown. A mistyped column must not be ignored
+ * Returns the column at each position, or `undefined` where the header has no known name.
+ * @throws Error if a name is repeated
  */
 function columnsOf<Column extends string>(
   { number, cells }: Header,
   known: readonly Column[],
 ): (Column | undefined)[] {
   const columns = cells.map((cell) => columnNamed(cell, known));
-  for (const [i, cell] of cells.entries()) {
-    const column = columns[i];
-    if (column !== undefined && columns.indexOf(column) < i) {
-      throw new Error(`the header in row ${number} has the column ${column} twice (delete one)`);
-    }
-    if (column !== undefined || !isFilled(cell)) continue;
+  const repeated = columns.find((column, i) => column !== undefined && columns.indexOf(column) < i);
+  if (repeated === undefined) return columns;
+  throw new Error(`the header in row ${number} has the column ${repeated} twice (delete one)`);
+}
 
+/**
+ * Returns a warning for each unknown column, such as one with remarks.
+ * @throws Error if its name resembles a column that the file lacks. If `expiry` were ignored, keys
+ *   would never expire
+ */
+function ignoreUnknownColumns(
+  { cells }: Header,
+  columns: readonly (string | undefined)[],
+  known: readonly string[],
+): string[] {
+  const missing = known.filter((column) => !columns.includes(column));
+  return cells.flatMap((cell, i) => {
     const name = cell.trim();
-    const shown = PLAIN_NAME.test(name) ? `, "${printable(name)}",` : '';
-    throw new Error(
-      `column ${i + 1} of the header in row ${number}${shown} is unknown ` +
-        `(delete or rename it; ${didYouMean(name, known)})`,
-    );
-  }
-  return columns;
+    if (columns[i] !== undefined || name === '') return [];
+
+    const shown = PLAIN_NAME.test(name) ? `column ${i + 1}, "${name}",` : `column ${i + 1}`;
+    const similar = suggest(name, missing) ?? missing.find((column) => hasStemOf(name, column));
+    if (similar === undefined) return `${shown} is ignored, because its name is unknown`;
+    throw new Error(`${shown} is unknown (rename it to ${similar}, or delete it)`);
+  });
+}
+
+/** Returns whether a word of a name begins like a column, as in `API key` or `expiration`. */
+function hasStemOf(name: string, column: string): boolean {
+  const stem = column.slice(0, STEM_LENGTH).toLowerCase();
+  // Many tables have a `customer_id` that means nothing to Sluice.
+  if (stem === 'id') return false;
+  return name
+    .split(/[^\p{L}]+|(?=\p{Lu}\p{Ll})/u)
+    .some((word) => word.toLowerCase().startsWith(stem));
 }
 
 /**
@@ -250,11 +271,10 @@ function tooManyRows({ maxRows, maxRowsHint }: CsvFormat<string>): Error {
   return new Error(`the file has more than ${maxRows.toLocaleString('en')} rows (${hint})`);
 }
 
-function whyRowDoesNotFit(
-  { cells }: RawRow,
-  columns: readonly (string | undefined)[],
-): string | undefined {
-  const needed = columns.findLastIndex((column) => column !== undefined) + 1;
+function whyRowDoesNotFit({ cells }: RawRow, { cells: names }: Header): string | undefined {
+  if (names.every((name, i) => name === cells[i])) return 'it repeats the header (delete the row)';
+
+  const needed = names.findLastIndex(isFilled) + 1;
   if (cells.length < needed) {
     return (
       `it has only ${cells.length} of the header's ${needed} cells ` +
@@ -262,7 +282,7 @@ function whyRowDoesNotFit(
     );
   }
 
-  const stray = cells.findIndex((cell, i) => columns[i] === undefined && isFilled(cell));
+  const stray = cells.findIndex((cell, i) => isFilled(cell) && !isFilled(names[i] ?? ''));
   if (stray === -1) return undefined;
   return (
     `cell ${stray + 1} has a value, but no name in the header ` +

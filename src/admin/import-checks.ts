@@ -1,0 +1,163 @@
+/** Compares the entries of an import with the current records, and checks what they change. */
+import { writtenId } from '../customers/client-id.ts';
+import type { Customer } from '../customers/records/record.ts';
+import type { RecordUpdate } from '../customers/records/record-updates.ts';
+import { teamId } from '../customers/records/team-id.ts';
+import { ProblemError } from '../http/problems/problem-error.ts';
+import type { AdminDeps } from './admin-deps.ts';
+import { requireScopeToLeaveTeam } from './blocked-teams.ts';
+import { textAfterRoundTrip } from './csv.ts';
+import type { ScopedRequest } from './guard.ts';
+import type { CustomerEntry, CustomerFields, EntryResult, TeamEntry } from './import-entries.ts';
+import { CUSTOMER_FIELDS, TEAM_FIELDS } from './import-entries.ts';
+import type { ImportKeys } from './import-keys.ts';
+import { invalid } from './record-checks.ts';
+import { checkNewFields } from './routes/customer-routes.ts';
+import type { TeamChange } from './team-changes.ts';
+import { checkTeamChange } from './team-changes.ts';
+
+/** The result of an entry, with the change to store unless the entry is unchanged or invalid. */
+export interface CheckedEntry<Change> {
+  readonly result: EntryResult;
+  readonly change?: Change;
+}
+
+/** What the check of a customer needs to know about its request. */
+export interface ImportContext {
+  readonly request: ScopedRequest;
+  readonly keys: ImportKeys;
+  /** Whether the request names its source, and so confirms that its keys are not labels. */
+  readonly hasSource: boolean;
+  readonly deps: AdminDeps;
+}
+
+/** Checks one customer. Unchanged fields are not checked, so an exported list is always valid. */
+export function checkCustomerEntry(
+  entry: CustomerEntry,
+  { request, keys, hasSource, deps }: ImportContext,
+): CheckedEntry<RecordUpdate<Customer>> {
+  let client: string | undefined;
+  try {
+    client = keys.idOf(entry);
+    refuseRotated(client, deps);
+    const current = deps.records.ofClient('customer', client);
+    const fields = differingFields(entry, current, CUSTOMER_FIELDS);
+    const result = resultOf(client, current, fields);
+    if (result.result === 'unchanged') return { result };
+
+    if (current === undefined && !hasSource) refuseLabelAsKey(entry, deps);
+    checkNewFields(client, withoutNulls(fields), deps);
+    const change = updateOf(client, fields, deps);
+    requireScopeToLeaveTeam(request, client, change.compute(current), deps);
+    return { result, change };
+  } catch (error) {
+    return { result: invalidResult(error, client) };
+  }
+}
+
+/** Checks one team. */
+export function checkTeamEntry(entry: TeamEntry, deps: AdminDeps): CheckedEntry<TeamChange> {
+  const { name } = entry;
+  const current = deps.records.teamNamed(name);
+  const fields = differingFields(entry, current, TEAM_FIELDS);
+  const result = resultOf(teamId(name), current, fields);
+  if (result.result === 'unchanged') return { result };
+
+  try {
+    const change = { name, fields };
+    checkTeamChange(change, deps.config());
+    return { result, change };
+  } catch (error) {
+    return { result: invalidResult(error, undefined) };
+  }
+}
+
+function updateOf(client: string, fields: CustomerFields, deps: AdminDeps): RecordUpdate<Customer> {
+  const id = { kind: 'customer', client } as const;
+  const compute = (current: Customer | undefined): Customer => {
+    // This runs again if another instance has removed the customer since the check.
+    if (current === undefined) refuseRevoked(client, deps);
+    return withoutNulls({ ...current, ...fields });
+  };
+  return { id, compute, fields: Object.keys(fields) };
+}
+
+/** An empty cell or a former team would otherwise change the record that invoices still need. */
+function refuseRotated(client: string, { records }: AdminDeps): void {
+  if (records.ofClient('rotation', client) === undefined) return;
+  throw invalid('this key has been rotated', 'use its new key, or delete the row');
+}
+
+/** @throws ProblemError 400 if a key without a valid record had one, as in last month's file */
+function refuseRevoked(client: string, { records }: AdminDeps): void {
+  const id = { kind: 'customer', client } as const;
+  const hint = 'delete the row, or let the key in again with sluice customer add';
+  if (records.isDeleted(id)) throw invalid('this customer was removed', hint);
+  if (records.has(id)) throw invalid('this customer has expired', hint);
+}
+
+/** A label would become a key that anybody can guess. */
+function refuseLabelAsKey({ key }: CustomerEntry, { records }: AdminDeps): void {
+  if (key === undefined || records.customersWithLabel(key).length === 0) return;
+
+  throw invalid(
+    'the key is the label of another customer',
+    'check the order of the cells, or name the source if this really is a key',
+  );
+}
+
+/** Returns the fields of an entry that would change the record. */
+function differingFields<Entry extends CustomerFields, Field extends keyof Customer>(
+  entry: Entry,
+  current: Customer | undefined,
+  names: readonly Field[],
+): Partial<Pick<Entry, Field>> {
+  const differing: Partial<Pick<Entry, Field>> = {};
+  for (const name of names) {
+    const value = entry[name];
+    if (value !== undefined && !isSameValue(name, current?.[name], value)) differing[name] = value;
+  }
+  return differing;
+}
+
+function isSameValue(
+  field: keyof Customer,
+  stored: string | number | undefined,
+  imported: string | number | null,
+): boolean {
+  if (typeof stored !== 'string') return (stored ?? null) === imported;
+  if (field === 'expires') return Date.parse(stored) === Date.parse(String(imported));
+
+  // A file cannot show white space around a value, or distinguish an empty value from none.
+  return stored === imported || textAfterRoundTrip(stored) === (imported ?? '');
+}
+
+function withoutNulls(fields: CustomerFields): Customer {
+  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null));
+}
+
+function resultOf(client: string, current: object | undefined, fields: object): EntryResult {
+  if (current === undefined) return { result: 'added', client };
+
+  const changes = Object.entries(fields);
+  if (changes.length === 0) return { result: 'unchanged', client };
+  return {
+    result: 'changed',
+    client,
+    set: changes.filter(([, value]) => value !== null).map(([name]) => name),
+    cleared: changes.filter(([, value]) => value === null).map(([name]) => name),
+  };
+}
+
+/** @throws the error itself, unless it is a refusal */
+function invalidResult(error: unknown, client: string | undefined): EntryResult {
+  if (!(error instanceof ProblemError)) throw error;
+
+  const { detail, hint } = error.problem;
+  const message = hint === undefined ? detail : `${detail} (${hint})`;
+  if (client === undefined) return { result: 'invalid', error: message };
+
+  // The ID of a claim or a certificate contains the value of the column `key`.
+  const withoutId = message.replace(writtenId(client), client).replace(client, 'this customer');
+  return { result: 'invalid', client, error: withoutId };
+}

@@ -1,0 +1,221 @@
+/**
+ * `sluice customer import`: adds and changes the customers and teams of a CSV file. An instance
+ * checks all rows first, and only then stores those that change something. An import removes no
+ * customer, so an interrupted import is finished by repeating it.
+ */
+import type {
+  CustomerEntry,
+  EntryResult,
+  ImportResults,
+  TeamEntry,
+} from '../admin/import-entries.ts';
+import { MAX_BATCH_ENTRIES } from '../admin/import-entries.ts';
+import { reasonOf } from '../base/errors.ts';
+import { printable } from '../base/text/printable.ts';
+import { callAdmin } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { parseAdminFlag } from './admin-listener.ts';
+import { readCsvFile } from './csv-file.ts';
+import { printResult } from './customer.ts';
+import type { RowName, SheetEntry } from './customer-import-sheet.ts';
+import { CUSTOMER_FORMAT, CustomerSheet } from './customer-import-sheet.ts';
+import { printError } from './program.ts';
+
+/** This is half of the route's limit, which leaves room for the entry that reaches it. */
+const MAX_BATCH_BYTES = 1024 * 1024;
+/** The instance may wait 2 s for the latest changes, and 8 s for a save. */
+const BATCH_TIMEOUT_MS = 30_000;
+const CLEAR_LINE = '\r\x1b[K';
+
+/** The flags of `sluice customer import`. */
+export interface ImportFlags {
+  readonly admin?: string;
+  readonly source?: string;
+  readonly dryRun?: boolean;
+}
+
+/** Where the batches go. */
+interface Target {
+  readonly admin: AdminListener;
+  readonly source: string | undefined;
+}
+
+/** The name of a list in a request and in its response. */
+type List = 'teams' | 'customers';
+
+/** An entry with the result of its check. */
+interface Checked<Entry = TeamEntry | CustomerEntry> extends SheetEntry<Entry> {
+  readonly result: EntryResult;
+}
+
+/** All entries of a file, without repetitions. */
+type Plan = Readonly<Record<List, readonly Checked[]>>;
+
+/** Imports a file, or standard input for `-`. Returns 1 if a row is bad, or a request fails. */
+export function importCustomersCommand(path: string, flags: ImportFlags): Promise<number> {
+  const target = { admin: parseAdminFlag(flags.admin), source: flags.source };
+  return printResult(async () => {
+    const sheet = new CustomerSheet(await readCsvFile(path, CUSTOMER_FORMAT));
+    const plan = await check(sheet, target).finally(clearProgress);
+    for (const warning of sheet.warnings) printError(`warning: ${warning}`);
+    refuseBadRows(sheet);
+    if (flags.dryRun) return `${changedRows(plan)}${summaryOf(plan)}dry run: nothing was changed\n`;
+
+    const warnings = await store(plan, target).finally(clearProgress);
+    for (const warning of warnings) printError(`warning: ${warning}`);
+    return summaryOf(plan);
+  });
+}
+
+/** Sends all entries as a dry run, and notes their errors in the sheet. */
+async function check(sheet: CustomerSheet, target: Target): Promise<Plan> {
+  const teams = await checkList('teams', sheet.teams, target);
+  const customers = await checkList('customers', sheet.customers, target);
+  for (const { row, result } of [...teams, ...customers]) {
+    if (result.error !== undefined) sheet.reject(row, result.error);
+  }
+
+  const distinct: Checked[] = [];
+  for (const customer of customers) {
+    const { client } = customer.result;
+    if (client !== undefined && sheet.identify(customer, client)) distinct.push(customer);
+  }
+  return { teams, customers: distinct };
+}
+
+async function checkList<Entry>(
+  list: List,
+  entries: readonly SheetEntry<Entry>[],
+  target: Target,
+): Promise<Checked<Entry>[]> {
+  const checked: Checked<Entry>[] = [];
+  for (const batch of batchesOf(entries)) {
+    showProgress(`checking ${list}`, checked.length, entries.length);
+    const results = (await send(list, batch, { dryRun: true }, target))[list];
+    for (const [i, { row, entry }] of batch.entries()) {
+      const result = results[i];
+      if (result === undefined) throw new Error(`${target.admin.url} has not checked all rows`);
+      checked.push({ row, entry, result });
+    }
+  }
+  return checked;
+}
+
+/** @throws Error if any row is bad, after it has listed all of them */
+function refuseBadRows({ badRows }: CustomerSheet): void {
+  if (badRows.length === 0) return;
+
+  for (const row of badRows) printError(`${nameOf(row)}: ${row.message}`);
+  const count = badRows.length === 1 ? '1 row is' : `${formatCount(badRows.length)} rows are`;
+  throw new Error(`nothing was imported, because ${count} invalid`);
+}
+
+/**
+ * Stores the entries that change something, teams first. Returns the instance's first warning about
+ * each list, because the other batches repeat it, and its warning about the final save.
+ *
+ * @throws Error if a request fails. The earlier batches stay stored
+ */
+async function store(plan: Plan, target: Target): Promise<Set<string>> {
+  const batches = (['teams', 'customers'] as const).flatMap((list) => {
+    const changes = plan[list].filter(({ result }) => result.result !== 'unchanged');
+    return Array.from(batchesOf(changes), (entries) => ({ list, entries }));
+  });
+  const total = batches.reduce((sum, { entries }) => sum + entries.length, 0);
+
+  const warnings = new Map<List | 'last', string>();
+  let stored = 0;
+  for (const [i, { list, entries }] of batches.entries()) {
+    showProgress('storing changes', stored, total);
+    const more = i < batches.length - 1;
+    const { warning } = await send(list, entries, { more }, target).catch((error: unknown) => {
+      throw new Error(
+        `${reasonOf(error)}; the import has stopped after ${formatCount(stored)} of ` +
+          `${formatCount(total)} changes (repeat the command to finish it)`,
+        { cause: error },
+      );
+    });
+    const subject = more ? list : 'last';
+    if (warning !== undefined && !warnings.has(subject)) warnings.set(subject, warning);
+    stored += entries.length;
+  }
+  return new Set(warnings.values());
+}
+
+function* batchesOf<Item extends SheetEntry<unknown>>(items: readonly Item[]): Generator<Item[]> {
+  let batch: Item[] = [];
+  let bytes = 0;
+  for (const item of items) {
+    batch.push(item);
+    bytes += Buffer.byteLength(JSON.stringify(item.entry));
+    if (batch.length < MAX_BATCH_ENTRIES && bytes < MAX_BATCH_BYTES) continue;
+
+    yield batch;
+    batch = [];
+    bytes = 0;
+  }
+  if (batch.length > 0) yield batch;
+}
+
+async function send(
+  list: List,
+  batch: readonly SheetEntry<unknown>[],
+  mode: { readonly dryRun: true } | { readonly more: boolean },
+  { admin, source }: Target,
+): Promise<ImportResults> {
+  const body = { [list]: batch.map(({ entry }) => entry), source, ...mode };
+  const options = { method: 'POST', body, field: list, timeoutMs: BATCH_TIMEOUT_MS } as const;
+  return (await callAdmin(admin, '/v1/customers/import', options)) as ImportResults;
+}
+
+/** Returns a line for each existing team or customer that changes. */
+function changedRows({ teams, customers }: Plan): string {
+  const linesOf = (entries: readonly Checked[], owner: string): string[] =>
+    entries
+      .filter(({ result }) => result.result === 'changed')
+      .map(({ row, result: { set = [], cleared = [] } }) => {
+        const changes = [
+          ...set.map((field) => `changes ${owner} ${field}`),
+          ...cleared.map((field) => `clears ${owner} ${field}`),
+        ];
+        return `${printable(nameOf(row))}: ${changes.join(', ')}\n`;
+      });
+  return [...linesOf(teams, "the team's"), ...linesOf(customers, 'the')].join('');
+}
+
+function summaryOf({ teams, customers }: Plan): string {
+  const ofCustomers = `customers: ${countsOf(customers)}\n`;
+  return teams.length === 0 ? ofCustomers : `teams: ${countsOf(teams)}\n${ofCustomers}`;
+}
+
+/** Returns counts such as `2 added, 3 changed, 0 unchanged; plan cleared for 1`. */
+function countsOf(entries: readonly Checked[]): string {
+  const byResult = Map.groupBy(entries, ({ result }) => result.result);
+  const results = (['added', 'changed', 'unchanged'] as const).map(
+    (name) => `${formatCount(byResult.get(name)?.length ?? 0)} ${name}`,
+  );
+
+  const clearedFields = entries.flatMap(({ result }) => result.cleared ?? []);
+  const cleared = Array.from(
+    Map.groupBy(clearedFields, (field) => field),
+    ([field, all]) => `; ${field} cleared for ${formatCount(all.length)}`,
+  );
+  return results.join(', ') + cleared.join('');
+}
+
+function nameOf({ number, label }: RowName): string {
+  return label === undefined ? `row ${number}` : `row ${number} (${label})`;
+}
+
+function formatCount(count: number): string {
+  return count.toLocaleString('en');
+}
+
+function showProgress(step: string, done: number, total: number): void {
+  if (!process.stderr.isTTY) return;
+  process.stderr.write(`${CLEAR_LINE}${step}: ${formatCount(done)} of ${formatCount(total)}`);
+}
+
+function clearProgress(): void {
+  if (process.stderr.isTTY) process.stderr.write(CLEAR_LINE);
+}
