@@ -124,6 +124,16 @@ export class LocalStrategy implements Strategy {
     }
   }
 
+  /** Raises counters, as {@link restore} does. This strategy does not remember its resets. */
+  async carryOver(counters: readonly CounterWithState[]): Promise<readonly CounterWithState[]> {
+    for (const counter of counters) this.#raise(counter);
+    return counters;
+  }
+
+  *counterNames(): Iterable<string> {
+    for (const { counter } of this.states()) yield counter;
+  }
+
   /** Returns the state of a window, if it has one. */
   stateOf(counter: string): WindowedState | undefined {
     return this.#counters.get(counter)?.state;

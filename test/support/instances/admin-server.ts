@@ -116,6 +116,7 @@ export function adminStandIns({
       metrics.internalError(),
     ),
     version: '1.2.3',
+    backupParts: [],
     clock: systemClock,
     instance: 'a1b2c3d4e5f60718',
     metrics: {

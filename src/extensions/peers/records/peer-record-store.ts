@@ -117,14 +117,26 @@ export class PeerRecordStore implements RecordStore {
   }
 
   async put(changes: readonly StoredChange[]): Promise<readonly string[]> {
-    const { self, peers } = this.#options.membership;
+    const { self } = this.#options.membership;
     const skipped = this.replica.outdatedOf(changes);
-    const written = this.replica.write(changes, hash(self.address, 0));
+    this.#sendToAll(this.replica.write(changes, hash(self.address, 0)));
+    return skipped;
+  }
 
-    const sent = Promise.allSettled(peers.map((peer) => this.#exchange(peer, written, '')));
+  /** Waits for the peers, so that a long restore does not pile up requests. */
+  async restore(records: readonly RecordVersion[]): Promise<void> {
+    const changed = this.replica.merge(records);
+    if (changed.length === 0) return;
+
+    this.#sendToAll(changed);
+    await this.waitForCopy();
+  }
+
+  #sendToAll(changes: readonly RecordVersion[]): void {
+    const { peers } = this.#options.membership;
+    const sent = Promise.allSettled(peers.map((peer) => this.#exchange(peer, changes, '')));
     this.#sends.add(sent);
     void sent.then(() => this.#sends.delete(sent));
-    return skipped;
   }
 
   /** The caller's next request then finds the record on each peer that is reachable. */

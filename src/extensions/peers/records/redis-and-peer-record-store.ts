@@ -36,6 +36,10 @@ export class RedisAndPeerRecordStore implements RecordStore {
     return this.#redis.put(changes, isAbandoned);
   }
 
+  restore(records: readonly RecordVersion[]): Promise<void> {
+    return this.#redis.restore(records);
+  }
+
   waitForCopy(record: RecordVersion): Promise<boolean> {
     return this.#redis.waitForCopy(record);
   }

@@ -1,0 +1,91 @@
+/** The entries of a backup file. Later versions of Sluice must read them. */
+import type { Static } from 'typebox';
+import { Type } from 'typebox';
+import type { RecordVersion } from '../../customers/records/record-format.ts';
+
+const Time = Type.Number({ minimum: 0, description: 'Unix milliseconds.' });
+const Units = Type.Number({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+const SignedUnits = Type.Integer({
+  minimum: Number.MIN_SAFE_INTEGER,
+  maximum: Number.MAX_SAFE_INTEGER,
+});
+const Word = Type.String({ pattern: '^\\S+$' });
+/** The name of a limit's period, such as `monthly:1794006000-1796598000`. */
+const PeriodName = Type.String({ pattern: '^\\S+:\\d+-\\d+$' });
+
+const RecordEntry = Type.Object({
+  kind: Type.Literal('record'),
+  record: Type.Unsafe<RecordVersion>(
+    Type.Array(Type.Unknown(), { description: 'The ID, the version and the value of a record.' }),
+  ),
+});
+
+const CountedSinceEntry = Type.Object({ kind: Type.Literal('countedSince'), at: Time });
+
+const MarkEntry = Type.Object({
+  kind: Type.Literal('mark'),
+  /** A loss or its acknowledgment, as `usage_watch.lua` names it. */
+  loss: Type.String({ pattern: '^(period |acknowledged |between \\d+ \\d+$)' }),
+  noticedAt: Time,
+});
+
+const UsageEntry = Type.Object({
+  kind: Type.Literal('usage'),
+  period: PeriodName,
+  keptUntil: Time,
+  table: Type.Enum(['units', 'estimates', 'models']),
+  /** In the table `units`, this is the ID of a key. `usage_add.lua` describes the other tables. */
+  name: Type.String({ pattern: '^(?!process )' }),
+  value: Units,
+});
+
+const AdjustmentEntry = Type.Object({
+  kind: Type.Literal('adjustment'),
+  period: PeriodName,
+  key: Word,
+  id: Type.String({ minLength: 1 }),
+  units: SignedUnits,
+  reason: Type.String(),
+  at: Time,
+});
+
+const LabelEntry = Type.Object({
+  kind: Type.Literal('label'),
+  client: Word,
+  label: Type.String(),
+  keptUntil: Time,
+});
+
+const QuotaEntry = Type.Object({
+  kind: Type.Literal('quota'),
+  limit: Type.String(),
+  /** The name of the counter, which ends with the ID of its key. */
+  counter: Word,
+  end: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
+  used: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
+  /** The sum of the adjustments that `used` includes. The default is 0. */
+  adjusted: Type.Optional(SignedUnits),
+});
+
+/** One line between the header and the trailer. */
+export const BackupEntrySchema = Type.Union([
+  RecordEntry,
+  UsageEntry,
+  QuotaEntry,
+  AdjustmentEntry,
+  CountedSinceEntry,
+  MarkEntry,
+  LabelEntry,
+]);
+export type BackupEntry = Static<typeof BackupEntrySchema>;
+
+/** The entries of one kind. */
+export type EntryOf<Kind extends BackupEntry['kind']> = Extract<BackupEntry, { kind: Kind }>;
+
+/** Selects the entries of one kind. */
+export function entriesOf<Kind extends BackupEntry['kind']>(
+  kind: Kind,
+  entries: readonly BackupEntry[],
+): EntryOf<Kind>[] {
+  return entries.filter((entry): entry is EntryOf<Kind> => entry.kind === kind);
+}

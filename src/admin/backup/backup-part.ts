@@ -1,0 +1,38 @@
+/** The contract between a backup and the kinds of data that it contains. */
+import type { BackupEntry } from './backup-entries.ts';
+import type { RestoreReport, Skipped } from './restore-report.ts';
+
+/** What an operator's restore is about. */
+export interface Restore {
+  /** When the backup was started, in Unix milliseconds. */
+  readonly createdAt: number;
+  /** Whether the operator states that no request was served since then. */
+  readonly trafficStopped: boolean;
+}
+
+/**
+ * Saves and restores one kind of data, while requests are served. A restore only merges, so each
+ * step can be repeated, on any instance. All methods throw a `StoreError` if a store is
+ * unavailable.
+ */
+export interface BackupPart {
+  /** The kinds of the entries that this part saves and restores. */
+  readonly kinds: readonly BackupEntry['kind'][];
+  /**
+   * Yields pages of entries, in the order in which they must be restored.
+   * @param createdAt the Unix time up to which the entries must be complete
+   */
+  save(createdAt: number): AsyncIterable<readonly BackupEntry[]>;
+  /** Merges some entries of its kinds. */
+  restore(entries: readonly BackupEntry[], restore: Restore): Promise<Partial<RestoreReport>>;
+  /** Runs after the last entry was restored. */
+  finish?(restore: Restore): Promise<Partial<RestoreReport>>;
+}
+
+/** Adds up the counts of the same kind and reason. */
+export function sumSkipped(skipped: readonly Skipped[]): Skipped[] {
+  const groups = Map.groupBy(skipped, ({ kind, reason }) => `${kind} ${reason}`);
+  return Array.from(groups.values(), (group) =>
+    group.reduce((sum, { count }) => ({ ...sum, count: sum.count + count })),
+  );
+}

@@ -1,0 +1,22 @@
+/** What one call of a restore has done. */
+import type { Static } from 'typebox';
+import { Type } from 'typebox';
+
+/** The response to one call of a restore. */
+export const RestoreReportSchema = Type.Object({
+  skipped: Type.Array(
+    Type.Object({ kind: Type.String(), reason: Type.String(), count: Type.Integer() }),
+    { description: 'The entries that this instance cannot hold.' },
+  ),
+  warnings: Type.Array(Type.String()),
+  gap: Type.Optional(
+    Type.Object(
+      { from: Type.String({ format: 'date-time' }), to: Type.String({ format: 'date-time' }) },
+      { description: 'The time for which the usage was marked as incomplete.' },
+    ),
+  ),
+});
+export type RestoreReport = Static<typeof RestoreReportSchema>;
+
+/** Entries of one kind that were not restored, for one reason. */
+export type Skipped = RestoreReport['skipped'][number];

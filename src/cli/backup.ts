@@ -1,0 +1,101 @@
+/** `sluice backup`: saves the records, usage and quotas of a running instance to a file. */
+import { open, realpath, rename, rm, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { codeOf, reasonOf } from '../base/errors.ts';
+import { printable } from '../base/text/printable.ts';
+import { streamAdmin } from './admin-client.ts';
+import type { AdminListener } from './admin-listener.ts';
+import { parseAdminFlag } from './admin-listener.ts';
+import type { BackupSummary } from './backup-file.ts';
+import { describeEntries, linesOf, parseLine, verifyBackup } from './backup-file.ts';
+import { print, printError } from './program.ts';
+
+/** The flags of `sluice backup`. */
+export interface BackupFlags {
+  readonly admin?: string;
+}
+
+const OWNER_ONLY = 0o600;
+/** An instance pauses for a few seconds, until all processes have sent their usage. */
+const SILENCE_MS = 120_000;
+
+/** Writes a backup. If anything fails, an earlier backup in the file stays as it is. */
+export async function backupCommand(file: string, flags: BackupFlags): Promise<number> {
+  const admin = parseAdminFlag(flags.admin);
+  let summary: BackupSummary;
+  try {
+    // A link to a backup stays a link.
+    summary = await replace(await realpath(file).catch(() => file), admin);
+  } catch (error) {
+    printError(error);
+    return 1;
+  }
+  const contents = describeEntries(summary.entries) ?? 'an empty backup';
+  await print(`saved ${contents} to ${printable(file)}\n`);
+  return 0;
+}
+
+/** Writes a temporary file next to `path`, and renames it when it is complete and on the disk. */
+async function replace(path: string, admin: AdminListener): Promise<BackupSummary> {
+  const hadRecords = await hasRecords(path);
+  const temporary = `${path}.${process.pid}.tmp`;
+  const file = await open(temporary, 'wx+', OWNER_ONLY).catch(cannotWrite(path));
+  try {
+    for await (const piece of streamAdmin(admin, '/v1/backup', SILENCE_MS)) {
+      await file.appendFile(piece).catch(cannotWrite(path));
+    }
+    const summary = await verifyBackup(file, `the response of ${admin.url}`);
+    // A nightly job would otherwise destroy the last backup just after Redis was emptied.
+    if (hadRecords && summary.entries['record'] === undefined) {
+      throw new Error(
+        `${admin.url} has no records, so the backup in ${path} was not replaced ` +
+          '(restore that backup, or name another file)',
+      );
+    }
+
+    await file.sync().catch(cannotWrite(path));
+    await rename(temporary, path).catch(cannotWrite(path));
+    await syncDirectory(dirname(path));
+    return summary;
+  } finally {
+    await file.close();
+    await rm(temporary, { force: true });
+  }
+}
+
+/**
+ * Returns whether a path has a backup with records.
+ * @throws Error if it has something else than a backup, which must not be overwritten
+ */
+async function hasRecords(path: string): Promise<boolean> {
+  const found = await stat(path).catch((error: unknown) =>
+    codeOf(error) === 'ENOENT' ? undefined : cannotWrite(path)(error),
+  );
+  if (found === undefined || (found.isFile() && found.size === 0)) return false;
+
+  const isOther = new Error(`${path} exists, and is not a backup of Sluice (name another file)`);
+  if (!found.isFile()) throw isOther;
+
+  const file = await open(path).catch(cannotWrite(path));
+  try {
+    const lines = linesOf(file);
+    const nextKind = async (): Promise<unknown> => parseLine((await lines.next()).value)['kind'];
+    if ((await nextKind()) !== 'sluice-backup') throw isOther;
+    return (await nextKind()) === 'record';
+  } finally {
+    await file.close();
+  }
+}
+
+/** Makes a rename survive a power failure. Some file systems cannot sync a directory. */
+async function syncDirectory(path: string): Promise<void> {
+  const directory = await open(path).catch(() => undefined);
+  await directory?.sync().catch(() => {});
+  await directory?.close();
+}
+
+function cannotWrite(path: string): (error: unknown) => never {
+  return (error) => {
+    throw new Error(`cannot write ${path}: ${reasonOf(error)}`, { cause: error });
+  };
+}

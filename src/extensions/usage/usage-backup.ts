@@ -1,0 +1,277 @@
+/** Saves and restores usage, its adjustments and marks, and the labels of expired customers. */
+import type { BackupEntry, EntryOf } from '../../admin/backup/backup-entries.ts';
+import { entriesOf } from '../../admin/backup/backup-entries.ts';
+import type { BackupPart, Restore } from '../../admin/backup/backup-part.ts';
+import type { RestoreReport } from '../../admin/backup/restore-report.ts';
+import { sleep } from '../../base/clock.ts';
+import { pagesOf } from '../../base/pages.ts';
+import { parseTotal, storedLimitName } from '../../limiter/plans/usage-periods.ts';
+import type { LuaScript } from '../../redis/lua-script.ts';
+import { loadScript } from '../../redis/lua-script.ts';
+import type { RedisUsage } from './redis-usage.ts';
+import { periodOf } from './redis-usage.ts';
+import { scanGrowingSet, scanSet } from './set-scan.ts';
+import type { UsageOptions } from './usage-losses.ts';
+import { LABEL_PREFIX, PROCESS_PREFIX, redisKeyOf, USAGE_LIFETIME_MS } from './usage-tables.ts';
+
+type BackupOptions = Pick<UsageOptions, 'clock' | 'runner' | 'keys'>;
+type Table = EntryOf<'usage'>['table'];
+
+/** The units are read last, so that traffic cannot make the other tables exceed them. */
+const TABLES: readonly Table[] = ['models', 'estimates', 'units'];
+/** Shows that a set has restored units. The name of a real process is hexadecimal. */
+const RESTORE_MEMBER = `${PROCESS_PREFIX}restore`;
+/** This many entries block Redis for about a millisecond. */
+const ENTRIES_PER_CALL = 250;
+
+/**
+ * A restore raises each count to the saved count. If Redis was emptied and has counted again, the
+ * maximum lacks the new units, so the mark of the gap lasts until the restore has ended.
+ *
+ * The numbers of batches are not saved: they belong to running processes, which would skip or
+ * repeat units if a restore changed them.
+ */
+export class UsageBackup implements BackupPart {
+  readonly kinds = ['countedSince', 'mark', 'usage', 'adjustment', 'label'] as const;
+  readonly #options: BackupOptions;
+  readonly #usage: RedisUsage;
+
+  constructor(usage: RedisUsage, options: BackupOptions) {
+    this.#usage = usage;
+    this.#options = options;
+  }
+
+  async *save(createdAt: number): AsyncGenerator<BackupEntry[]> {
+    const { clock } = this.#options;
+    // By then, each process has sent its units from before the backup, or counts as vanished.
+    await sleep(clock, Math.max(0, createdAt + this.#usage.settlingMs - clock.now()));
+
+    const { countedSince = createdAt } = await this.#usage.completeness();
+    yield [{ kind: 'countedSince', at: countedSince }];
+    // An interrupted restore has the marks of its units, unless they arose during the backup.
+    const marks = await this.#readMarks();
+    yield marks;
+
+    const listed = await this.#listedSets();
+    for (const [period, keptUntil] of listed) {
+      if (period.includes(' ')) continue;
+      for (const table of TABLES.filter((each) => listed.has(listedName(each, period)))) {
+        yield* this.#saveTable({ kind: 'usage', period, keptUntil, table });
+      }
+    }
+    for await (const page of this.#usage.ledger.pages()) {
+      yield page.map((adjustment) => ({ kind: 'adjustment', ...adjustment }));
+    }
+    yield* this.#saveLabels();
+
+    await this.#usage.completeness();
+    const known = new Set(marks.map(({ loss }) => loss));
+    yield (await this.#readMarks()).filter(({ loss }) => !known.has(loss));
+  }
+
+  /** Yields the IDs of the keys that have usage in the running periods of a limit. */
+  async *keysOf(limit: string): AsyncGenerator<string[]> {
+    const { runner, keys, clock } = this.#options;
+    const storedName = storedLimitName(limit);
+    for await (const period of this.#usage.tables.periodNames()) {
+      const total = parseTotal(period);
+      if (total?.limit !== storedName || total.end <= clock.now()) continue;
+
+      for (const redisKey of [keys.usage(period), keys.usageAdjusted(period)]) {
+        for await (const { entries } of scanSet(runner, redisKey)) {
+          yield entries.map(({ member }) => member).filter((member) => !isProcess(member));
+        }
+      }
+    }
+  }
+
+  /** Resolves with the sum of the adjustments of each of these keys in a period. */
+  async adjustedUnits(period: string, keyIds: readonly string[]): Promise<number[]> {
+    const set = this.#options.keys.usageAdjusted(period);
+    const scores = await this.#run(loadScript('usage_scores'), [set], keyIds);
+    return (scores as unknown[]).map(Number);
+  }
+
+  /** Returns until when each set is kept, by its name in the list of all sets. */
+  async #listedSets(): Promise<Map<string, number>> {
+    const { runner, keys, clock } = this.#options;
+    const listed = new Map<string, number>();
+    for await (const { entries } of scanSet(runner, keys.usagePeriods)) {
+      for (const { member, score } of entries) if (score > clock.now()) listed.set(member, score);
+    }
+    return listed;
+  }
+
+  async *#saveTable(set: Omit<EntryOf<'usage'>, 'name' | 'value'>): AsyncGenerator<BackupEntry[]> {
+    const { runner, keys, clock } = this.#options;
+    const redisKey = redisKeyOf(listedName(set.table, set.period), keys);
+    let isEvicted = true;
+    for await (const entries of scanGrowingSet(runner, redisKey)) {
+      isEvicted &&= entries.length === 0;
+      yield entries
+        .filter(({ member }) => !isProcess(member))
+        .map(({ member, score }) => ({ ...set, name: member, value: score }));
+    }
+    if (isEvicted) yield [{ kind: 'mark', loss: `period ${set.period}`, noticedAt: clock.now() }];
+  }
+
+  async *#saveLabels(): AsyncGenerator<BackupEntry[]> {
+    const { runner, keys } = this.#options;
+    for await (const { entries } of scanSet(runner, keys.usageExpiries)) {
+      const listed = entries
+        .filter(({ member }) => member.startsWith(LABEL_PREFIX))
+        .map(({ member, score }) => ({ client: member.slice(LABEL_PREFIX.length), score }));
+      const labels = await this.#usage.labels.read(listed.map(({ client }) => client));
+      yield listed.flatMap(({ client, score }) => {
+        const label = labels.get(client);
+        return label === undefined ? [] : { kind: 'label', client, label, keptUntil: score };
+      });
+    }
+  }
+
+  /** Nobody can clear a suspected loss or an unaccounted process later, so both become losses. */
+  async #readMarks(): Promise<EntryOf<'mark'>[]> {
+    const { keys } = this.#options;
+    const spans = [
+      await this.#readAll(keys.usageSuspectedLoss),
+      await this.#readAll(keys.usageUnaccounted),
+    ];
+    const losses = await this.#readAll(keys.usageLosses);
+    for (const span of spans) {
+      span.delete('deadline');
+      if (span.size === 0) continue;
+
+      const from = span.values().reduce((a, b) => Math.min(a, b));
+      const to = span.values().reduce((a, b) => Math.max(a, b));
+      losses.set(`between ${Math.floor(from)} ${Math.ceil(to)}`, to);
+    }
+    return Array.from(losses, ([loss, noticedAt]) => ({ kind: 'mark', loss, noticedAt }));
+  }
+
+  async #readAll(redisKey: string): Promise<Map<string, number>> {
+    const scores = new Map<string, number>();
+    for await (const { entries } of scanSet(this.#options.runner, redisKey)) {
+      for (const { member, score } of entries) scores.set(member, score);
+    }
+    return scores;
+  }
+
+  async restore(entries: readonly BackupEntry[], restore: Restore): Promise<Partial<RestoreReport>> {
+    const { clock } = this.#options;
+    // This entry precedes all usage, so even an interrupted restore leaves the mark of its gap.
+    const [countedSince] = entriesOf('countedSince', entries);
+    if (countedSince !== undefined) {
+      // Processes that have survived a loss send their recent batches again. After the restore,
+      // these would add units that the backup already contains.
+      await sleep(clock, this.#usage.settlingMs);
+      await this.#markGap(restore);
+      await this.#storeMarks([], Math.floor(countedSince.at));
+    }
+
+    for (const page of pagesOf(entriesOf('mark', entries), ENTRIES_PER_CALL)) {
+      await this.#storeMarks(page);
+    }
+    const isKept = ({ keptUntil }: { keptUntil: number }): boolean => keptUntil > clock.now();
+    await this.#restoreUsage(entriesOf('usage', entries).filter(isKept));
+    await this.#restoreLabels(entriesOf('label', entries).filter(isKept));
+    return { warnings: await this.#restoreAdjustments(entriesOf('adjustment', entries)) };
+  }
+
+  /** Resolves with a warning for each ID that has other values in Redis. */
+  async #restoreAdjustments(entries: readonly EntryOf<'adjustment'>[]): Promise<string[]> {
+    const now = this.#options.clock.now();
+    const saved = entries.filter(({ period }) => periodOf(period).end + USAGE_LIFETIME_MS > now);
+    const restore = () => this.#usage.ledger.restore(saved);
+    const results = await restore().catch(restore);
+
+    return saved.flatMap(({ id, key, period, units }, i) => {
+      const result = results[i];
+      if (result?.kind !== 'known') return [];
+      if (result.stored.units === units && result.stored.period === period) return [];
+      return (
+        `the adjustment ${id} of ${key} has other values than in the backup, and keeps them ` +
+        `(the backup has ${units} units in ${period})`
+      );
+    });
+  }
+
+  async finish(restore: Restore): Promise<Partial<RestoreReport>> {
+    return this.#markGap(restore);
+  }
+
+  async #markGap({ createdAt, trafficStopped }: Restore): Promise<Partial<RestoreReport>> {
+    if (trafficStopped && !(await this.#hasCountedSince(createdAt))) return {};
+
+    const now = Math.ceil(this.#options.clock.now());
+    const from = Math.min(createdAt, now);
+    await this.#storeMarks([{ kind: 'mark', loss: `between ${from} ${now}`, noticedAt: now }]);
+    return { gap: { from: new Date(from).toISOString(), to: new Date(now).toISOString() } };
+  }
+
+  /** Returns whether a process has added units in this Redis to a period that ends after `time`. */
+  async #hasCountedSince(time: number): Promise<boolean> {
+    const { runner, keys } = this.#options;
+    for (const period of (await this.#listedSets()).keys()) {
+      if (period.includes(' ') || periodOf(period).end <= time) continue;
+
+      for await (const { entries } of scanSet(runner, keys.usage(period))) {
+        // Only a real process has the number of a batch.
+        if (entries.some(({ member, score }) => isProcess(member) && score > 0)) return true;
+      }
+    }
+    return false;
+  }
+
+  async #storeMarks(marks: readonly EntryOf<'mark'>[], countedSince = 0): Promise<void> {
+    const { usageLosses, usageSince } = this.#options.keys;
+    const args = [countedSince, ...marks.flatMap(({ loss, noticedAt }) => [loss, noticedAt])];
+    await this.#run(loadScript('usage_restore_marks'), [usageLosses, usageSince], args);
+  }
+
+  async #restoreUsage(entries: readonly EntryOf<'usage'>[]): Promise<void> {
+    const { keys, clock } = this.#options;
+    const sets = Map.groupBy(entries, ({ table, period }) => listedName(table, period));
+    for (const [listedAs, ofSet] of sets) {
+      for (const page of pagesOf(ofSet, ENTRIES_PER_CALL)) {
+        const [{ period, keptUntil }] = page as [EntryOf<'usage'>];
+        const now = Math.floor(clock.now());
+        const values = page.flatMap(({ name, value }) => [name, value]);
+        await this.#run(
+          loadScript('usage_restore'),
+          [redisKeyOf(listedAs, keys), keys.usage(period), keys.usagePeriods, keys.usageLosses],
+          [listedAs, period, keptUntil, now, RESTORE_MEMBER, ...values],
+        );
+      }
+    }
+  }
+
+  async #restoreLabels(entries: readonly EntryOf<'label'>[]): Promise<void> {
+    const { keys } = this.#options;
+    const stored = await this.#usage.labels.read(entries.map(({ client }) => client));
+    const missing = entries.filter(({ client }) => !stored.has(client));
+    for (const [keptUntil, labels] of Map.groupBy(missing, (entry) => entry.keptUntil)) {
+      for (const page of pagesOf(labels, ENTRIES_PER_CALL)) {
+        await this.#run(
+          loadScript('usage_labels'),
+          [...page.map(({ client }) => keys.usageLabel(client)), keys.usageExpiries],
+          [keptUntil, ...page.flatMap(({ client, label }) => [label, LABEL_PREFIX + client])],
+        );
+      }
+    }
+  }
+
+  /** Tries twice, because one timeout among many calls is likely, and each call only merges. */
+  #run(script: LuaScript, keys: string[], args: readonly (string | number)[]): Promise<unknown> {
+    const run = () => this.#options.runner.run(script, keys, args);
+    return run().catch(run);
+  }
+}
+
+/** Returns the name of a table in the list of all sets. */
+function listedName(table: Table, period: string): string {
+  return table === 'units' ? period : `${table} ${period}`;
+}
+
+function isProcess(member: string): boolean {
+  return member.startsWith(PROCESS_PREFIX);
+}
