@@ -1,66 +1,46 @@
-/** Runs the commands of the guide that back up a single Redis and move it to a cluster. */
+/** Runs the commands of the guide that back up a Redis, restore it, and move it to a cluster. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
-import { it } from 'node:test';
-import { promisify } from 'node:util';
+import { describe, it } from 'node:test';
 import { readPage } from '../support/docs/markdown.ts';
+import { readAclRule } from '../support/docs/redis-acl-rule.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
-import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
-import { requireServer } from '../support/servers/servers.ts';
+import { Client } from '../support/stored-samples/content.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { PATIENCE_MS } from '../support/time/patience.ts';
 
 const GUIDE = 'docs/guides/back-up-and-move-redis.md';
-
-const OLD_PASSWORD = 'old-secret';
-const NEW_PASSWORD = 'new-secret';
 const WITH_AOF = ['--appendonly', 'yes'];
-/** Redis otherwise waits for 5 seconds before it sends a snapshot. */
-const QUICK_SNAPSHOT = ['--repl-diskless-sync-delay', '0'];
 
 /** The API keys of the customers. Their counters are on different nodes of a cluster. */
 const API_KEYS = ['abc', 'def', 'ghi', 'jkl', 'mno', 'pqr'];
+/** Customers without requests. A list has 1,000 customers on a page. */
+const IDLE_KEYS = Array.from({ length: 1_200 }, (_, i) => `idle-${i}`);
 
-/** What a command of the guide runs against. */
-interface Surroundings {
-  readonly directory: string;
-  readonly source?: Redis;
-  readonly clusterNode?: Redis | undefined;
-  readonly gateway?: Gateway;
+interface UsageList {
+  readonly usage: readonly { readonly key: string; readonly units: number }[];
+  readonly incompleteSince?: string | null;
 }
 
-/** Runs the block of the guide that contains `word`. Rejects if its command fails. */
-async function runBlock(word: string, surroundings: Surroundings): Promise<void> {
-  const { directory, source, clusterNode, gateway } = surroundings;
-  const block = readPage(GUIDE).blocks.find(({ text }) => text.includes(word));
-  assert.ok(block, `the guide has no command with "${word}"`);
+/** Runs the command of the guide that starts with these words, and returns its output. */
+async function run(start: string, gateway: Gateway, directory: string): Promise<string> {
+  const block = readPage(GUIDE).blocks.find(({ text }) => text.startsWith(start));
+  assert.ok(block, `the guide has no command "${start}"`);
 
-  const script = block.text
-    .replaceAll('redis-cli', requireServer('redis-cli'))
-    .replaceAll('curl', requireServer('curl'))
-    .replaceAll('jq', requireServer('jq'))
-    .replaceAll('-h 10.0.0.9 -p 6379', `-h 127.0.0.1 -p ${source?.port}`)
-    .replaceAll('10.0.0.9:6379', `127.0.0.1:${source?.port}`)
-    .replaceAll('10.0.0.1:6379', `127.0.0.1:${clusterNode?.port}`)
-    .replaceAll('http://127.0.0.1:9088', `${gateway?.adminUrl}`);
-  assert.doesNotMatch(script, /10\.0\.0\./, 'the test must replace every address of the guide');
-
-  const env = { PATH: process.env['PATH'], OLD_PASSWORD, NEW_PASSWORD };
-  await promisify(execFile)('sh', ['-ec', script], { cwd: directory, env, timeout: PATIENCE_MS });
+  const [, ...args] = block.text.trim().split(' ');
+  const result = await runSluice([...args, '--admin', gateway.adminUrl], { cwd: directory });
+  assert.deepEqual([result.code, result.stderr], [0, '']);
+  return result.stdout;
 }
 
-/** Starts an instance that grants each customer two requests per month. */
-async function startInstance(redis: object): Promise<Gateway> {
+/** Starts an instance that grants each team two requests per month. */
+async function startInstance(redis: object, workers = 1): Promise<Gateway> {
   const monthly = { key: 'customer:team', whenMissing: 'deny', rate: '2/1mo', calendar: MID_MONTH };
   const config = {
-    listen: '127.0.0.1:0',
-    admin: { listen: '127.0.0.1:0' },
-    workers: 1,
+    workers,
     redis: { ...redis, timeout: '10s' },
     customers: 'header:x-api-key',
     routes: [{ respond: { body: 'ok' }, requireCustomer: true, limits: ['monthly'] }],
@@ -73,95 +53,77 @@ async function startInstance(redis: object): Promise<Gateway> {
   return gateway;
 }
 
-/** Sends one request for each customer, and asserts that all get this status. */
-async function assertAllGet(status: number, gateway: Gateway): Promise<void> {
-  for (const key of API_KEYS) {
-    const response = await fetch(gateway.url, { headers: { 'x-api-key': key } });
-    assert.equal(response.status, status, await response.text());
-  }
+async function readUsage(gateway: Gateway): Promise<UsageList> {
+  const list = await new Client(gateway).admin<UsageList>('GET', '/v1/limits/monthly/usage');
+  return { ...list, usage: list.usage.toSorted((a, b) => a.key.localeCompare(b.key)) };
 }
 
-/** Waits until the usage list shows one unit for each customer. */
-async function awaitOneUnitEach(gateway: Gateway): Promise<void> {
-  await eventually('the list has the usage of all customers', async () => {
-    const list = await (await fetch(`${gateway.adminUrl}/v1/limits/monthly/usage`)).text();
-    return list.match(/"units":1,/g)?.length === API_KEYS.length;
-  });
+async function listCustomers({ adminUrl }: Gateway): Promise<string> {
+  return (await runSluice(['customer', 'list', '--admin', adminUrl])).stdout;
 }
 
-/** Lets each customer use half of its quota, saves the export and a snapshot, and stops Sluice. */
-async function useAndBackUp(source: Redis, directory: string): Promise<void> {
-  await source.cli('CONFIG', 'SET', 'requirepass', OLD_PASSWORD);
-  await using gateway = await startInstance({ url: source.url, password: OLD_PASSWORD });
-  const customers = Object.fromEntries(API_KEYS.map((key, i) => [key, { team: `team-${i}` }]));
-  await fetch(`${gateway.adminUrl}/v1/customers`, {
-    method: 'PUT',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify({ customers }),
-  });
-  await assertAllGet(200, gateway);
-  await awaitOneUnitEach(gateway);
-
-  await runBlock('--rdb', { directory, source });
-  await runBlock('> before.json', { directory, gateway });
-}
-
-/** Asserts that a new instance finds what {@link useAndBackUp} has left, and reports no loss. */
-async function assertNothingIsLost(redis: object, directory: string): Promise<void> {
-  await using gateway = await startInstance(redis);
-  await runBlock('diff', { directory, gateway });
-
-  await assertAllGet(200, gateway);
-  await assertAllGet(429, gateway);
-  await eventually('the comparison notices the new usage', () =>
-    assert
-      .rejects(runBlock('diff', { directory, gateway }), { stdout: /"units":2,/ })
-      .then(() => true),
+/** Lets each team use half of its quota, saves a backup, and destroys Redis and the instance. */
+async function useAndBackUp(directory: string): Promise<UsageList & { customers: string }> {
+  await using source = await startRedis({ args: WITH_AOF });
+  await using gateway = await startInstance({ url: source.url });
+  const sluice = new Client(gateway);
+  const customers = Object.fromEntries(
+    [...API_KEYS, ...IDLE_KEYS, 'leaked'].map((key, i) => [key, { team: `team-${i}` }]),
   );
-  await gateway.stop();
-  assert.doesNotMatch(gateway.stdout() + gateway.stderr(), /marked as incomplete/);
+  await sluice.admin('PUT', '/v1/customers', { customers });
+  await sluice.admin('PUT', '/v1/blocked/header:x-api-key=leaked', {});
+  for (const key of API_KEYS) await sluice.spend('/', key, 1);
+
+  const output = await run('sluice backup', gateway, directory);
+  assert.equal(output, 'saved 1,208 records, 6 usage counts and 6 quotas to sluice.backup\n');
+  return { ...(await readUsage(gateway)), customers: await listCustomers(gateway) };
 }
 
-it('restores customers, quotas and usage from a snapshot', async () => {
-  const temporary = temporaryFolder('snapshot');
-  await using source = await startRedis({ args: [...WITH_AOF, ...QUICK_SNAPSHOT] });
-  await useAndBackUp(source, temporary);
-
-  const steps = /Copy `dump.rdb` into .*, and start it with `(.+?)`.* Then run `(.+?)`/;
-  const [, flags, command] = steps.exec(readPage(GUIDE).text) ?? [];
-  assert.ok(flags && command, 'the guide does not say how to restore a snapshot');
-  const args = ['--dir', temporary, ...WITH_AOF, ...flags.split(' ')];
-  await using restored = await startRedis({ args });
-  await restored.cli(...command.split(' '));
-  await eventually('Redis has written its AOF', async () => {
-    return !/aof_rewrite_(in_progress|scheduled):1/.test(await restored.cli('INFO', 'persistence'));
+/** Asserts that an instance enforces what {@link useAndBackUp} has left. */
+async function assertEnforces(gateway: Gateway): Promise<void> {
+  const sluice = new Client(gateway);
+  await eventually('the instance has all records', async () => {
+    return (await listCustomers(gateway)).split('\n').length > IDLE_KEYS.length + API_KEYS.length;
   });
-  await restored.cli('CONFIG', 'SET', 'requirepass', OLD_PASSWORD);
+  assert.equal(await sluice.send('/', 'leaked'), 403);
+  for (const key of API_KEYS) await sluice.assertLeft('/', key, 1);
+}
 
-  // Sluice may rightly mark the usage of a snapshot as incomplete, so the exports can differ.
-  await using gateway = await startInstance({ url: restored.url, password: OLD_PASSWORD });
-  await awaitOneUnitEach(gateway);
-  await assertAllGet(200, gateway);
-  await assertAllGet(429, gateway);
-});
+describe('the guide', { concurrency: true }, () => {
+  it('brings everything back after Redis and all instances are destroyed', async () => {
+    const directory = temporaryFolder('restore');
+    const before = await useAndBackUp(directory);
 
-it('copies customers, quotas and usage to a cluster, and leaves them in the source', async () => {
-  const temporary = temporaryFolder('move');
-  await using source = await startRedis({ args: [...WITH_AOF, ...QUICK_SNAPSHOT] });
-  await using cluster = await startRedisCluster({ replicas: 0, args: WITH_AOF });
-  await source.cli('SET', 'other:key', 'value', 'EX', '86400');
-  await source.cli('-n', '1', 'SET', 'other:database', 'value');
-  for (const node of cluster.nodes) await node.cli('CONFIG', 'SET', 'requirepass', NEW_PASSWORD);
-  await useAndBackUp(source, temporary);
+    await using redis = await startRedis({ args: WITH_AOF });
+    await redis.cli(...readAclRule('single').split(' '));
+    const user = { username: 'sluice', password: 's3cret', keyPrefix: 'team-orders' };
+    await using restoring = await startInstance({ url: redis.url, ...user });
+    await using other = await startInstance({ url: redis.url, ...user }, 2);
+    const output = await run('sluice restore sluice', restoring, directory);
 
-  const [clusterNode] = cluster.nodes;
-  assert.ok(clusterNode);
-  await runBlock('--cluster import', { directory: temporary, source, clusterNode });
+    assert.match(output, /^the usage from .* is marked as incomplete$/m);
+    assert.match(output, /^repeat the changes made since /m);
+    const { usage, incompleteSince } = await readUsage(restoring);
+    assert.deepEqual(
+      usage.map(({ key, units }) => [key, units]),
+      before.usage.map(({ key }) => [key, 1]),
+    );
+    assert.ok(incompleteSince);
+    assert.equal(await listCustomers(restoring), before.customers);
+    await assertEnforces(other);
+  });
 
-  const ttlOf = (key: string) => clusterNode.cli('-c', '-a', NEW_PASSWORD, 'TTL', key);
-  assert.ok(Number(await ttlOf('other:key')) > 0, 'another prefix is copied with its TTL');
-  assert.equal(await ttlOf('other:database'), '-2', 'another database is not copied');
-  const urls = cluster.nodes.map(({ url }) => url);
-  await assertNothingIsLost({ cluster: urls, password: NEW_PASSWORD }, temporary);
-  await assertNothingIsLost({ url: source.url, password: OLD_PASSWORD }, temporary);
+  it('moves customers, quotas and usage to a cluster, without a mark', async () => {
+    const directory = temporaryFolder('move');
+    const { customers, ...usage } = await useAndBackUp(directory);
+
+    await using cluster = await startRedisCluster({ replicas: 0, args: WITH_AOF });
+    await using gateway = await startInstance({ cluster: cluster.nodes.map(({ url }) => url) });
+    const output = await run('sluice restore --traffic-stopped', gateway, directory);
+
+    assert.doesNotMatch(output, /incomplete|not restored/);
+    assert.deepEqual(await readUsage(gateway), usage);
+    assert.equal(await listCustomers(gateway), customers);
+    await assertEnforces(gateway);
+  });
 });

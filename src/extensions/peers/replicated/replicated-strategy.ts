@@ -226,10 +226,6 @@ export abstract class ReplicatedStrategy implements Strategy {
     return counters;
   }
 
-  *counterNames(): Iterable<string> {
-    for (const { counter } of this.replica.counters()) yield counter;
-  }
-
   /** Sends counts that are not this instance's own to one peer, which relays them. */
   protected spreadMovedCounts(): void {
     this.syncWithOneOf(this.options.membership.peers, SYNC_ALL);

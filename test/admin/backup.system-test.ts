@@ -1,0 +1,195 @@
+/** How `POST /v1/restore` merges what `GET /v1/backup` has saved with what the target has. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { BackupEntry } from '../../src/admin/backup/backup-entries.ts';
+import type { RestoreReport } from '../../src/admin/backup/restore-report.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
+import { freePort } from '../support/machine/free-port.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
+import type { Redis } from '../support/servers/redis.ts';
+import { startRedis } from '../support/servers/redis.ts';
+import { Client } from '../support/stored-samples/content.ts';
+import { MID_MONTH } from '../support/time/endless-window.ts';
+import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE } from '../support/time/patience.ts';
+
+interface Backup {
+  readonly version: number;
+  readonly createdAt: string;
+  readonly entries: readonly BackupEntry[];
+}
+
+interface Instance extends RunningApp {
+  readonly sluice: Client;
+}
+
+interface UsageList {
+  readonly usage: readonly { readonly label: string; readonly units: number }[];
+  readonly incompleteSince?: string | null;
+}
+
+const MONTHLY = { key: 'header:x-api-key', rate: '5/1mo', calendar: MID_MONTH };
+
+async function start(more: object = {}, limit: object = {}): Promise<Instance> {
+  const app = await startInProcess({
+    data: temporaryFolder('data'),
+    log: { access: 'off' },
+    customers: 'header:x-api-key',
+    limits: { monthly: { ...MONTHLY, ...limit } },
+    routes: [{ respond: { body: 'ok' }, requireCustomer: true, limits: ['monthly'] }],
+    ...more,
+  });
+  await eventually('the instance is ready', async () => (await fetch(`${app.adminUrl}/readyz`)).ok);
+  return { ...app, sluice: new Client(app) };
+}
+
+function startOn({ url }: Redis, keyPrefix: string): Promise<Instance> {
+  return start({ redis: { url, keyPrefix, timeout: PATIENCE } });
+}
+
+async function backUp({ adminUrl }: Instance): Promise<Backup> {
+  const response = await fetch(`${adminUrl}/v1/backup`);
+  const lines = (await response.text()).trim().split('\n');
+  assert.equal(response.status, 200, lines[0]);
+  const [{ version, createdAt }, ...rest] = lines.map((line) => JSON.parse(line));
+  assert.equal(rest.pop().kind, 'end');
+  return { version, createdAt, entries: rest };
+}
+
+function restore({ sluice }: Instance, backup: Backup, more: object = {}): Promise<RestoreReport> {
+  return sluice.admin('POST', '/v1/restore', { ...backup, isLast: true, ...more });
+}
+
+async function register({ sluice }: Instance, ...keys: string[]): Promise<void> {
+  for (const key of keys) await sluice.admin('PUT', `/v1/customers/${key}`, { label: key });
+}
+
+function readUsage({ sluice }: Instance): Promise<UsageList> {
+  return sluice.admin('GET', '/v1/limits/monthly/usage');
+}
+
+async function unitsOf(instance: Instance): Promise<Record<string, number>> {
+  const { usage } = await readUsage(instance);
+  return Object.fromEntries(usage.map(({ label, units }) => [label, units]));
+}
+
+describe('a restore', { concurrency: true }, () => {
+  it('keeps later changes, takes the higher count, and names a lost revocation', async () => {
+    await using redis = await startRedis();
+    await using source = await startOn(redis, 'source');
+    await register(source, 'kept', 'busy', 'revoked-later', 'removed', 'imported-again');
+    await source.sluice.admin('DELETE', '/v1/customers/removed');
+    await source.sluice.admin('DELETE', '/v1/customers/imported-again');
+    await source.sluice.spend('/', 'kept', 3);
+    await source.sluice.spend('/', 'busy', 1);
+    const backup = await backUp(source);
+    const values = backup.entries.flatMap((each) => (each.kind === 'record' ? [each.record] : []));
+    assert.deepEqual([values[0]?.[2], values[1]?.[2]], [null, null], 'revocations come first');
+
+    await using target = await startOn(redis, 'target');
+    await register(target, 'busy', 'revoked-later', 'imported-again');
+    await target.sluice.admin('DELETE', '/v1/customers/revoked-later');
+    await target.sluice.spend('/', 'busy', 2);
+    const { warnings, gap } = await restore(target, backup, { trafficStopped: true });
+    await restore(target, backup);
+
+    assert.equal(warnings.length, 1);
+    assert.match(String(warnings[0]), /^a later change has replaced a revocation .* customer /);
+    assert.equal(gap?.from, backup.createdAt, 'the target has counted, so there is a gap');
+    assert.deepEqual(await unitsOf(target), { kept: 3, busy: 2 });
+    assert.equal(await target.sluice.send('/', 'removed'), 401);
+    assert.equal(await target.sluice.send('/', 'revoked-later'), 401);
+    await target.sluice.assertLeft('/', 'kept', 2);
+    await target.sluice.assertLeft('/', 'busy', 3);
+    await eventually('new units are added', async () => (await unitsOf(target))['kept'] === 5);
+  });
+
+  it('counts no unit twice that a surviving instance sends again', async () => {
+    await using redis = await startRedis();
+    await using survivor = await startOn(redis, 'shop');
+    await register(survivor, 'acme');
+    await survivor.sluice.spend('/', 'acme', 3);
+    const backup = await backUp(survivor);
+
+    await redis.cli('FLUSHALL');
+    await restore(survivor, backup);
+    await survivor.sluice.spend('/', 'acme', 1);
+
+    await eventually('the new unit is stored', async () => (await unitsOf(survivor))['acme'] !== 3);
+    assert.deepEqual(await unitsOf(survivor), { acme: 4 });
+  });
+
+  it('marks usage that Redis had evicted before the backup', async () => {
+    await using redis = await startRedis();
+    {
+      await using earlier = await startOn(redis, 'source');
+      await register(earlier, 'acme');
+      await earlier.sluice.spend('/', 'acme', 1);
+    }
+    await redis.cli('DEL', await redis.cli('KEYS', '*:usage:monthly*'));
+    await using source = await startOn(redis, 'source');
+    const backup = await backUp(source);
+
+    await using target = await startOn(redis, 'target');
+    const { gap } = await restore(target, backup, { trafficStopped: true });
+
+    assert.equal(gap, undefined);
+    assert.ok((await readUsage(target)).incompleteSince);
+  });
+
+    it('moves records and quotas into a fleet without Redis, and out of it', async () => {
+      await using source = await start();
+      await register(source, 'a', 'b', 'c', 'd');
+      for (const key of 'abcd') await source.sluice.spend('/', key, 3);
+
+      const hosts = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+      const startPeer = (listen: string | undefined): Promise<Instance> => {
+        const secret = 's'.repeat(32);
+        const peers = { listen, advertise: listen, secret, timeout: '5s', discovery: { hosts } };
+        return start({ peers }, { sharing: 'random-leaders' });
+      };
+      const starting = [startPeer(hosts[0]), startPeer(hosts[1])] as const;
+      await using first = await starting[0];
+      await using second = await starting[1];
+      assert.deepEqual(await restore(first, await backUp(source)), { skipped: [], warnings: [] });
+
+      const backup = await eventually('the other peer has all quotas', async () => {
+        const saved = await backUp(second);
+        return saved.entries.filter(({ kind }) => kind === 'quota').length === 4 && saved;
+      });
+      await using target = await start();
+      await restore(target, backup);
+      for (const key of 'abcd') await target.sluice.assertLeft('/', key, 2);
+    });
+
+  it('keeps the units above a lowered limit', async () => {
+    await using source = await start();
+    await register(source, 'acme');
+    const override = '/v1/limits/monthly/overrides/acme';
+    await source.sluice.admin('PUT', override, { rate: '9/1mo' });
+    await source.sluice.spend('/', 'acme', 7);
+    await source.sluice.admin('DELETE', override);
+
+    await using target = await start();
+    await restore(target, await backUp(source));
+    await target.sluice.admin('PUT', override, { rate: '9/1mo' });
+    await target.sluice.assertLeft('/', 'acme', 2);
+  });
+
+  it('refuses a malformed record', async () => {
+    await using target = await start();
+    const backup = await backUp(target);
+    for (const record of [['fingerprints', 1, {}], ['c:a b', 1, {}], ['c:a', 0, {}], ['c:a']]) {
+      const entries = [{ kind: 'record', record }];
+      await assert.rejects(restore(target, backup, { entries }), /400 .*a record is malformed/);
+    }
+  });
+
+  it('writes no backup while Redis is down', async () => {
+    await using redis = await startRedis();
+    await using source = await start({ redis: { url: redis.url } });
+    await redis.stop();
+    assert.equal((await fetch(`${source.adminUrl}/v1/backup`)).status, 503);
+  });
+});
