@@ -78,7 +78,9 @@ export async function verifyBackup(file: FileHandle, name: string): Promise<Back
 function readHeader(line: Buffer, name: string): BackupHeader {
   const header = parseLine(line);
   if (header['kind'] !== 'sluice-backup') {
-    throw new Error(`${name} is not a backup of Sluice (use a file that sluice backup has written)`);
+    throw new Error(
+      `${name} is not a backup of Sluice (use a file that sluice backup has written)`,
+    );
   }
   if (header['version'] !== BACKUP_VERSION) {
     throw new Error(

@@ -138,30 +138,30 @@ describe('a restore', { concurrency: true }, () => {
     assert.ok((await readUsage(target)).incompleteSince);
   });
 
-    it('moves records and quotas into a fleet without Redis, and out of it', async () => {
-      await using source = await start();
-      await register(source, 'a', 'b', 'c', 'd');
-      for (const key of 'abcd') await source.sluice.spend('/', key, 3);
+  it('moves records and quotas into a fleet without Redis, and out of it', async () => {
+    await using source = await start();
+    await register(source, 'a', 'b', 'c', 'd');
+    for (const key of 'abcd') await source.sluice.spend('/', key, 3);
 
-      const hosts = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
-      const startPeer = (listen: string | undefined): Promise<Instance> => {
-        const secret = 's'.repeat(32);
-        const peers = { listen, advertise: listen, secret, timeout: '5s', discovery: { hosts } };
-        return start({ peers }, { sharing: 'random-leaders' });
-      };
-      const starting = [startPeer(hosts[0]), startPeer(hosts[1])] as const;
-      await using first = await starting[0];
-      await using second = await starting[1];
-      assert.deepEqual(await restore(first, await backUp(source)), { skipped: [], warnings: [] });
+    const hosts = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
+    const startPeer = (listen: string | undefined): Promise<Instance> => {
+      const secret = 's'.repeat(32);
+      const peers = { listen, advertise: listen, secret, timeout: '5s', discovery: { hosts } };
+      return start({ peers }, { sharing: 'random-leaders' });
+    };
+    const starting = [startPeer(hosts[0]), startPeer(hosts[1])] as const;
+    await using first = await starting[0];
+    await using second = await starting[1];
+    assert.deepEqual(await restore(first, await backUp(source)), { skipped: [], warnings: [] });
 
-      const backup = await eventually('the other peer has all quotas', async () => {
-        const saved = await backUp(second);
-        return saved.entries.filter(({ kind }) => kind === 'quota').length === 4 && saved;
-      });
-      await using target = await start();
-      await restore(target, backup);
-      for (const key of 'abcd') await target.sluice.assertLeft('/', key, 2);
+    const backup = await eventually('the other peer has all quotas', async () => {
+      const saved = await backUp(second);
+      return saved.entries.filter(({ kind }) => kind === 'quota').length === 4 && saved;
     });
+    await using target = await start();
+    await restore(target, backup);
+    for (const key of 'abcd') await target.sluice.assertLeft('/', key, 2);
+  });
 
   it('keeps the units above a lowered limit', async () => {
     await using source = await start();

@@ -31,8 +31,10 @@ export interface BackupPart {
 
 /** Adds up the counts of the same kind and reason. */
 export function sumSkipped(skipped: readonly Skipped[]): Skipped[] {
-  const groups = Map.groupBy(skipped, ({ kind, reason }) => `${kind} ${reason}`);
-  return Array.from(groups.values(), (group) =>
-    group.reduce((sum, { count }) => ({ ...sum, count: sum.count + count })),
-  );
+  const sums = new Map<string, Skipped>();
+  for (const { kind, reason, count } of skipped) {
+    const id = `${kind} ${reason}`;
+    sums.set(id, { kind, reason, count: count + (sums.get(id)?.count ?? 0) });
+  }
+  return [...sums.values()];
 }

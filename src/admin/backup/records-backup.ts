@@ -103,7 +103,7 @@ export class RecordsBackup implements BackupPart {
     if (id === undefined || this.#isRevocation(current)) return undefined;
 
     const name = id.kind === 'override' ? `${id.key} in ${id.limit}` : id.client;
-    return `a later change has replaced a revocation in the backup, so check the ${id.kind} ${name}`;
+    return `a later change has replaced a revocation in the backup (check the ${id.kind} ${name})`;
   }
 
   #isRevocation([storedId, , value]: RecordVersion): boolean {

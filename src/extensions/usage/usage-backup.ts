@@ -156,7 +156,10 @@ export class UsageBackup implements BackupPart {
     return scores;
   }
 
-  async restore(entries: readonly BackupEntry[], restore: Restore): Promise<Partial<RestoreReport>> {
+  async restore(
+    entries: readonly BackupEntry[],
+    restore: Restore,
+  ): Promise<Partial<RestoreReport>> {
     const { clock } = this.#options;
     // This entry precedes all usage, so even an interrupted restore leaves the mark of its gap.
     const [countedSince] = entriesOf('countedSince', entries);
