@@ -309,9 +309,13 @@ describe('a host or path that a client forges in a header', () => {
       await once(recorder.listen(port, '127.0.0.1'), 'listening');
       const params = readRecipe('Existing sites', GUIDE, 'nginx').replaceAll('fastcgi', protocol);
       const location = `location / { ${protocol}_pass 127.0.0.1:${port}; ${params} }`;
-      await using nginx = await startNginx(`server { listen 80; ${location} }`);
+      // Sluice is down, so only the parameters keep the headers from the application.
+      const recipe = failingOpen(forwardAuth(await freePort()));
+      await using nginx = await startNginx(recipe.replace(/location \/ \{[^}]*\}/, () => location));
 
-      await request({ port: nginx.port, headers: { Host: 'example.com', ...FORGED_IN_CHECK } });
+      const customer = { 'X-Customer-Id': 'forged', 'X-Customer-Team': 'forged' };
+      const headers = { Host: 'example.com', ...FORGED_IN_CHECK, ...customer };
+      await request({ port: nginx.port, headers });
       assert.match(received, /HTTP_X_FORWARDED_HOST.{0,2}example\.com/s);
       // Some frameworks would take even an empty value for the path.
       assert.doesNotMatch(received, /forged|HTTP_X_ORIGINAL|HTTP_X_REWRITE|_URI|_METHOD/);
