@@ -79,7 +79,7 @@ describe('a rotation', () => {
 
     const policyOf = async (path: string) => {
       const reply = await request({ port: shop.app.port, path, headers: { 'x-api-key': 'new' } });
-      return String(reply.headers['ratelimit-policy']);
+      return String(reply.header('ratelimit-policy'));
     };
     assert.match(await policyOf('/a'), /"paths";q=3;/);
     assert.match(await policyOf('/b'), /"paths";q=500;/);

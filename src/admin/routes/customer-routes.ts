@@ -34,6 +34,7 @@ import {
 import { confirmChanges, storeChange } from '../record-changes.ts';
 import { checkFields, idOfClient, invalid, refuseUnclearSource } from '../record-checks.ts';
 import { RotationState } from '../rotation-schema.ts';
+import { LabeledTeams, teamsWithLabel } from '../search/team-search.ts';
 
 const MAX_KEY_LENGTH = 8_192;
 
@@ -67,7 +68,10 @@ const Search = Type.Object(
   },
   closed,
 );
-const Found = Type.Object({ clients: Type.Array(ListedCustomer, { maxItems: PAGE_SIZE }) });
+const Found = Type.Object({
+  clients: Type.Array(ListedCustomer, { maxItems: PAGE_SIZE }),
+  teams: Type.Optional(LabeledTeams),
+});
 
 /** Changes of some fields of a customer. */
 export const Patch = Type.Object(
@@ -134,8 +138,15 @@ function addSearch(app: AdminApp, deps: AdminDeps): void {
 
   app.post('/v1/customers/search', options, async ({ body: { text } }) => {
     requireRecords(deps);
-    await catchUpIf(() => customersNamed(text, deps).length === 0, deps);
-    return { clients: customersNamed(text, deps) };
+    const findTeams = () =>
+      'value' in parseClient(text) ? [] : teamsWithLabel(text, deps.records);
+    await catchUpIf(
+      () => customersNamed(text, deps).length === 0 && findTeams().length === 0,
+      deps,
+    );
+
+    const teams = findTeams();
+    return { clients: customersNamed(text, deps), ...(teams.length > 0 && { teams }) };
   });
 }
 
