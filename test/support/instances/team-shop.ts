@@ -11,7 +11,7 @@ export const MONTHLY = {
   whenMissing: 'deny',
   rate: '2/1mo',
   plans: { pro: { rate: '5/1mo' }, max: { rate: '9/1mo' } },
-};
+} as const;
 
 export const TEAM_SHOP = {
   customers: 'header:x-api-key',
