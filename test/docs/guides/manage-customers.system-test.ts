@@ -79,6 +79,8 @@ it('the commands of the page print what it shows', async () => {
   for (const { info, text } of steps) {
     if (info === 'yaml') {
       writeFileSync(join(folder, 'sluice.yaml'), text);
+    } else if (info === 'csv') {
+      writeFileSync(join(folder, 'customers.csv'), text);
     } else if (text.startsWith('alias ')) {
       await shell.run(`shopt -s expand_aliases; cd '${ROOT}'\n${text}cd -`);
     } else if (info === 'sh') {
@@ -126,6 +128,8 @@ describe("the page's file", () => {
     return {
       add: (key: string) => change('PUT', key, '{"team":"acme"}'),
       remove: (key: string) => change('DELETE', key),
+      rotate: (from: string, key: string) =>
+        change('POST', `${from}/rotate`, JSON.stringify({ key, grace: '0s' })),
       call: (headers: Record<string, string>) => request({ port: app.port, headers }),
       [Symbol.asyncDispose]: () => owned.disposeAsync(),
     };
@@ -140,7 +144,7 @@ describe("the page's file", () => {
     assert.doesNotMatch(reply.text(), /revoked/);
   });
 
-  it('keeps the count of a replaced key if the limit counts by team', async () => {
+  it('keeps the count of a rotated key if the limit counts by team', async () => {
     await using api = await startApi({
       'key: header:x-api-key': 'key: customer:team',
       'rate: 60/1h': 'rate: 1/1h',
@@ -148,8 +152,7 @@ describe("the page's file", () => {
     await api.add('abc');
     assert.equal((await api.call({ 'X-Api-Key': 'abc' })).status, 200);
 
-    await api.add('def');
-    await api.remove('abc');
+    await api.rotate('abc', 'def');
     assert.equal((await api.call({ 'X-Api-Key': 'def' })).status, 429);
   });
 
