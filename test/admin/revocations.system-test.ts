@@ -7,9 +7,10 @@ import type { Reply } from '../support/clients/http.ts';
 import { formatRequest, request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
+import type { Instance } from '../support/instances/record-fleets.ts';
+import { RECORD_FLEETS } from '../support/instances/record-fleets.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
-import { freePort } from '../support/machine/free-port.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
@@ -22,11 +23,6 @@ const LONG = { expires: '2999-01-01T00:00:00Z' };
 const JSON_TYPE = { 'content-type': 'application/json' };
 const RECORDS = 'shop:{fleet}:records';
 
-interface Instance {
-  readonly port: number;
-  readonly adminPort: number;
-}
-type Pair = readonly [Instance, Instance];
 type Call = readonly [method: string, path: string, body?: object];
 
 const blockOf = (key: string): string => `/v1/blocked/header:x-api-key=${key}`;
@@ -64,43 +60,6 @@ function redisOf({ url }: Redis): object {
   return { redis: { url, keyPrefix: 'shop', timeout: PATIENCE } };
 }
 
-/** Each function starts two instances that share their records. */
-const FLEETS: Record<string, (t: TestContext) => Promise<Pair>> = {
-  async 'one instance'(t) {
-    const instance = await start(t, {});
-    return [instance, instance];
-  },
-  async Redis(t) {
-    const redis = await startRedis();
-    const pair = [await start(t, redisOf(redis)), await start(t, redisOf(redis))] as const;
-    t.after(() => redis.stop());
-    return pair;
-  },
-  async 'a Cluster and two workers'(t) {
-    const cluster = await startRedisCluster({ replicas: 0 });
-    const redis = { cluster: cluster.nodes.map(({ url }) => url), timeout: PATIENCE };
-    const withWorkers = await startAsChildProcess({ config: { ...SHOP, redis, workers: 2 } });
-    t.after(() => withWorkers[Symbol.asyncDispose]());
-    const other = await start(t, { redis });
-    t.after(() => cluster.stop());
-    return [withWorkers, other];
-  },
-  async peers(t) {
-    const hosts = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`];
-    const join = (listen: string | undefined) =>
-      start(t, { peers: { listen, secret: '0123456789abcdef'.repeat(4), discovery: { hosts } } });
-    const [a, b] = [await join(hosts[0]), await join(hosts[1])];
-    for (const [from, to, key] of [
-      [a, b, 'first'],
-      [b, a, 'second'],
-    ] as const) {
-      await change(from, 'PUT', `/v1/customers/${key}`, {});
-      await expectStatus([to], key, 200);
-    }
-    return [a, b];
-  },
-};
-
 /** Opens a connection. Returns the function that sends a call on it, and resolves with the reply. */
 async function connectEarly(t: TestContext, instance: Instance) {
   const client = await RawClient.open(t, instance.adminPort);
@@ -115,9 +74,9 @@ async function connectEarly(t: TestContext, instance: Instance) {
   };
 }
 
-for (const [name, startFleet] of Object.entries(FLEETS)) {
+for (const [name, startFleet] of Object.entries(RECORD_FLEETS)) {
   it(`with ${name}`, async (t) => {
-    const fleet = await startFleet(t);
+    const fleet = await startFleet(t, SHOP);
     const [a, b] = fleet;
 
     await t.test('a shorter block leaves a longer one, and a longer one extends it', async () => {

@@ -95,6 +95,23 @@ describe('a block with an end', () => {
   });
 });
 
+describe('a rotation', () => {
+  const ROTATION = { kind: 'rotation', client: '1' } as const;
+  const early = { endsAt: SHORT.expires, successor: '2' };
+  const late = { endsAt: LONG.expires, successor: '2' };
+
+  it('ends at the earlier time, whichever instance has missed the other', async () => {
+    const [toEarly, toLate] = [set(ROTATION, early), set(ROTATION, late)];
+    assert.deepEqual(await afterPartition(ROTATION, [toEarly], [toLate, toLate]), early);
+    assert.deepEqual(await afterPartition(ROTATION, [toLate], [toEarly]), early);
+  });
+
+  it('replaces a rotation that was undone before it', async () => {
+    const again = [set(ROTATION, null), set(ROTATION, late)];
+    assert.deepEqual(await afterPartition(ROTATION, [set(ROTATION, early)], again), late);
+  });
+});
+
 it('instances agree on the last value of each field, in any order of edits and syncs', async () => {
   const instance = fc.constantFrom(0, 1, 2);
   const field = fc.constantFrom('label', 'plan', 'team');
