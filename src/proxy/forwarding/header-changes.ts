@@ -21,12 +21,18 @@ export const ABOUT_BODY: ReadonlySet<string> = new Set([
  */
 export function changedFields(fields: string[], changes: HeaderChanges | undefined): string[] {
   if (changes === undefined) return fields;
+  // A configuration is frozen, and V8 has no fast path for the methods of frozen arrays.
+  const names = [...changes.names];
   const out: string[] = [];
   for (let i = 0; i < fields.length; i += 2) {
     const name = nameAt(fields, i);
-    if (!changes.names.some((changed) => isReadAs(name, changed)))
-      out.push(name, valueAt(fields, i));
+    if (!isReadAsAny(name, names)) out.push(name, valueAt(fields, i));
   }
-  out.push(...changes.set);
+  for (const text of changes.set) out.push(text);
   return out;
+}
+
+function isReadAsAny(given: string, names: readonly string[]): boolean {
+  for (const name of names) if (isReadAs(given, name)) return true;
+  return false;
 }
