@@ -58,6 +58,6 @@ function differentPlansWarning(team: string, { config, records }: AdminDeps): st
   return (
     `the customers in the team ${team} have different plans: ${plans.sort().join(' and ')}, ` +
     `so the team has no single quota in the limit "${teamLimit.name}" or in the usage list ` +
-    '(give all of them the same plan)'
+    '(give the team a plan with sluice team set, and clear the plans of its keys)'
   );
 }

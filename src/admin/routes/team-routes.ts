@@ -6,7 +6,6 @@ import assert from 'node:assert/strict';
 import type { FastifyRequest } from 'fastify';
 import type { Static, TSchema } from 'typebox';
 import { Type } from 'typebox';
-import { isSameLabel } from '../../customers/records/label-index.ts';
 import type { ClientRecordId, Team } from '../../customers/records/record.ts';
 import { teamId } from '../../customers/records/team-id.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
@@ -28,6 +27,7 @@ import {
 } from '../record-api.ts';
 import { confirmChanges, entityTagOf, storeChange } from '../record-changes.ts';
 import { invalid } from '../record-checks.ts';
+import { teamsWithLabel } from '../search/team-search.ts';
 import type { TeamChange } from '../team-changes.ts';
 import { checkTeamChange, teamRemoval, teamUpdates } from '../team-changes.ts';
 import { effectsOfTeam, TeamEffects } from '../team-effects.ts';
@@ -219,11 +219,8 @@ function refuseLabelAsName(name: string, deps: AdminDeps): void {
 }
 
 function teamLabeled(text: string, { records }: AdminDeps): Team | undefined {
-  for (const client of records.clientsWith('team')) {
-    const team = records.ofClient('team', client);
-    if (team?.label !== undefined && isSameLabel(team.label, text)) return team;
-  }
-  return undefined;
+  const [labeled] = teamsWithLabel(text, records);
+  return labeled && records.ofClient('team', labeled.client);
 }
 
 function noSuchTeam(name: string, deps: AdminDeps): ProblemError {

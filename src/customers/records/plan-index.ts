@@ -7,8 +7,11 @@ type CountsByExpiry = Map<number, number>;
 /** Customers without an expiry share one entry, so the index is usually tiny. */
 export class PlanIndex {
   readonly #plans = new Map<string, CountsByExpiry>();
+  readonly #planOf: (customer: Customer) => string | undefined;
 
-  constructor(customers: Iterable<Customer>) {
+  /** @param planOf returns the name under which a customer counts, if it has one */
+  constructor(customers: Iterable<Customer>, planOf: (customer: Customer) => string | undefined) {
+    this.#planOf = planOf;
     for (const customer of customers) this.add(customer);
   }
 
@@ -36,10 +39,11 @@ export class PlanIndex {
     return valid;
   }
 
-  #change({ plan, expires = '' }: Customer, difference: number): void {
+  #change(customer: Customer, difference: number): void {
+    const plan = this.#planOf(customer);
     if (plan === undefined) return;
 
-    const parsed = Date.parse(expires);
+    const parsed = Date.parse(customer.expires ?? '');
     const expiry = Number.isNaN(parsed) ? Number.POSITIVE_INFINITY : parsed;
     const counts: CountsByExpiry = this.#plans.get(plan) ?? new Map();
     const customers = (counts.get(expiry) ?? 0) + difference;

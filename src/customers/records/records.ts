@@ -84,6 +84,8 @@ export class Records {
   #teams: TeamIndex | undefined;
   #labels: LabelIndex | undefined;
   #plans: PlanIndex | undefined;
+  /** Counts the customers without a plan of their own, by their team. */
+  #heirs: PlanIndex | undefined;
   readonly #firstDays = new Set<number>();
   readonly #firstDaysOfTeams = new Set<number>();
   #hasHadCustomers = false;
@@ -407,20 +409,24 @@ export class Records {
   unknownPlans(
     known: ReadonlySet<string>,
   ): { readonly plan: string; readonly customers: number }[] {
-    this.#plans ??= new PlanIndex(this.#clients.customer.values());
-    const index = this.#plans;
+    const now = this.#clock.now();
+    const customers = this.#clients.customer;
     const counts = new Map<string, number>();
-    for (const plan of index.plans()) {
-      if (!known.has(plan)) counts.set(plan, index.count(plan, this.#clock.now()));
+    this.#plans ??= new PlanIndex(customers.values(), ({ plan }) => plan);
+    for (const plan of this.#plans.plans()) {
+      if (!known.has(plan)) counts.set(plan, this.#plans.count(plan, now));
     }
-    for (const client of counts.size === 0 ? [] : this.#clients.rotation.keys()) {
-      const { plan = '' } = this.ofClient('customer', client) ?? {};
-      const customers = counts.get(plan);
-      if (customers !== undefined) counts.set(plan, customers - 1);
-    }
+
     for (const { name, plan } of this.#clients.team.values()) {
       if (plan === undefined || known.has(plan)) continue;
-      counts.set(plan, (counts.get(plan) ?? 0) + this.heirsOfTeam(name).length);
+      this.#heirs ??= new PlanIndex(customers.values(), inheritsFrom);
+      counts.set(plan, (counts.get(plan) ?? 0) + this.#heirs.count(name, now));
+    }
+
+    for (const client of counts.size === 0 ? [] : this.#clients.rotation.keys()) {
+      const { plan = '' } = this.withTeamPlan(this.ofClient('customer', client) ?? {});
+      const count = counts.get(plan);
+      if (count !== undefined) counts.set(plan, count - 1);
     }
     const all = Array.from(counts, ([plan, customers]) => ({ plan, customers }));
     return all.filter(({ customers }) => customers > 0);
@@ -555,6 +561,7 @@ export class Records {
       this.#teams?.remove(client, former);
       this.#labels?.remove(client, former);
       this.#plans?.remove(former);
+      this.#heirs?.remove(former);
     }
 
     setOrDelete(customers, client, value);
@@ -563,6 +570,7 @@ export class Records {
       this.#teams?.add(client, current);
       this.#labels?.add(client, current);
       this.#plans?.add(current);
+      this.#heirs?.add(current);
       if (current.firstDay !== undefined) this.#firstDays.add(current.firstDay);
     }
   }
@@ -584,6 +592,11 @@ export class Records {
   #unlessExpired<Value extends RecordValue>(value: Value | undefined): Value | undefined {
     return value === undefined || hasExpired(value, this.#clock) ? undefined : value;
   }
+}
+
+/** Returns the team whose plan a customer gets, unless the customer names its own. */
+function inheritsFrom({ plan, team }: Customer): string | undefined {
+  return plan === undefined ? team : undefined;
 }
 
 function setOrDelete(map: Map<string, RecordValue>, key: string, value: RecordValue | null): void {
