@@ -24,7 +24,6 @@ const READERS_BY_TEMPLATE: ReadonlyMap<string, ValueReader> = new Map(
   PLACEHOLDERS.map((name) => [`{${name}}`, READERS[name]]),
 );
 const ANY_PLACEHOLDER = new RegExp(`\\{(${PLACEHOLDERS.join('|')})\\}`, 'g');
-const OUTER_BLANKS = /^[ \t]+|[ \t]+$/g;
 
 /**
  * Returns the changes with the values of one request. An inserted value is not searched for
@@ -55,5 +54,5 @@ function filled(template: string, sender: Sender, fields: readonly string[]): st
     READERS[name](sender, fields),
   );
   // An empty field of the customer can leave a space at the edge, which HTTP/2 forbids.
-  return value.replace(OUTER_BLANKS, '');
+  return value.trim();
 }
