@@ -17,12 +17,16 @@ export function parseMoney(text: string): number | undefined {
 
 /** Returns millionths of a dollar as a decimal number with all six places: `49.990000`. */
 export function decimalDollars(units: number): string {
+  if (units < 0) return `-${decimalDollars(-units)}`;
+
   const digits = String(Math.round(units)).padStart(DECIMALS + 1, '0');
   return `${digits.slice(0, -DECIMALS)}.${digits.slice(-DECIMALS)}`;
 }
 
 /** Formats millionths of a dollar exactly, for people: `$50`, `$0.50`, `$0.000125`. */
 export function formatMoney(units: number): string {
+  if (units < 0) return `-${formatMoney(-units)}`;
+
   const withCents = decimalDollars(units).replace(/0{1,4}$/, '');
   return `$${withCents.replace(/\.00$/, '')}`;
 }

@@ -70,5 +70,6 @@ function columnsOf({ isMoney, grouping, formerLimits }: UsageList): Column[] {
   else columns.push('quota', 'percentUsed');
   columns.push('incompleteUntil');
   if (formerLimits.length > 0) columns.push('formerLimits');
+  columns.push('adjustedUnits');
   return columns;
 }

@@ -4,7 +4,6 @@ import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { Period } from '../../base/calendar.ts';
 import { decimalDollars } from '../../base/money.ts';
 import { yieldingPages } from '../../base/pages.ts';
-import type { KeyUsage } from '../../base/vocabulary/usage.ts';
 import { NO_MODEL } from '../../base/vocabulary/usage.ts';
 import { countsMoney, customersOf } from '../../config/config.ts';
 import type { ListContents, ListedPeriod } from './list-contents.ts';
@@ -12,14 +11,23 @@ import { isSamePeriod, rowEndOf, unitOf } from './period-selection.ts';
 import type { RedisUsage, UsageCompleteness } from './redis-usage.ts';
 import { interrupted } from './set-scan.ts';
 import { shortenedStart } from './team-rows.ts';
-import { NO_USAGE } from './usage-counts.ts';
+import type { AdjustedUsage } from './usage-counts.ts';
+import { hasExcessCredit, NO_USAGE, withAdjustments } from './usage-counts.ts';
 import { labelLookup } from './usage-labels.ts';
 import type { Gap } from './usage-losses.ts';
+import { RENAMED } from './usage-losses.ts';
 import type { GapFields, UsageRow } from './usage-schema.ts';
 import type { KeyTotal, UsageGrouping } from './usage-tables.ts';
 
 /** Where a list gets its data. */
 export type UsageSource = Pick<RedisUsage, 'tables' | 'labels' | 'completeness' | 'settlingMs'>;
+
+/** Which rows a list has. */
+export interface RowChoice {
+  readonly grouping: UsageGrouping;
+  /** The only key to list, as the list shows it. */
+  readonly key?: string | undefined;
+}
 
 interface LabeledTotal extends KeyTotal {
   readonly label: string;
@@ -40,6 +48,7 @@ const KEYS_READ_AHEAD = 20_000;
 /** One export of usage. Call {@link open}, and then take its {@link pages} once. */
 export class UsageList {
   readonly grouping: UsageGrouping;
+  readonly #key: string | undefined;
   readonly #contents: ListContents;
   readonly #source: UsageSource;
   readonly #deps: AdminDeps;
@@ -49,15 +58,18 @@ export class UsageList {
   /** The gap of each period by its name, as it was when the list was opened. */
   readonly #gaps = new Map<string, Gap>();
   readonly #sharedFields = new Map<string, SharedFields>();
+  /** The periods of the rows so far whose credits exceed their units, by name. */
+  readonly #overcredited = new Set<string>();
   #countedSince: number | undefined;
 
   constructor(
     contents: ListContents,
-    grouping: UsageGrouping,
+    { grouping, key }: RowChoice,
     source: UsageSource,
     deps: AdminDeps,
   ) {
     this.grouping = grouping;
+    this.#key = key;
     this.#contents = contents;
     this.#source = source;
     this.#deps = deps;
@@ -79,7 +91,10 @@ export class UsageList {
 
   /** When usage may be missing from any row, or from a row that is not there. */
   get gap(): GapFields {
-    return this.#gapOf(this.#contents.periods.filter(({ isInUse }) => isInUse));
+    const { periods } = this.#contents;
+    const overcredited = periods.filter(({ name }) => this.#overcredited.has(name));
+    const inUse = periods.filter(({ isInUse }) => isInUse);
+    return gapFields([...this.#gapsOf(inUse), ...overcredited.map(wholeOf)]);
   }
 
   /**
@@ -125,7 +140,7 @@ export class UsageList {
   rowWithoutKey(): UsageRow {
     const { periods, own } = this.#contents;
     const period = periods.find(({ name, isInUse }) => isInUse && this.#gaps.has(name)) ?? own;
-    const nothing = this.#usageFields({ model: NO_MODEL, ...NO_USAGE });
+    const nothing = this.#usageFields({ model: NO_MODEL, ...NO_USAGE, adjustedUnits: 0 });
     return { key: '', label: '', ...nothing, ...this.#timesOf([period]), ...this.gap };
   }
 
@@ -135,7 +150,8 @@ export class UsageList {
     const labelsOf = labelLookup(limit, labels, this.#deps);
     const groups = Map.groupBy(periods, rowEndOf).values();
     const names = groups.map((group) => group.map(({ name }) => name)).toArray();
-    for await (const totals of tables.read(names, this.grouping)) {
+    for await (const page of tables.read(names, this.grouping)) {
+      const totals = this.#key === undefined ? page : page.filter(({ key }) => key === this.#key);
       const found = await labelsOf(totals.map(({ key }) => key));
       yield totals.map((total) => ({ ...total, label: found.get(total.key) ?? '' }));
     }
@@ -144,13 +160,19 @@ export class UsageList {
   *#rowsOf(totals: readonly LabeledTotal[]): Generator<UsageRow> {
     const { limit } = this.#contents;
     const customers = customersOf(this.#deps.config()) ?? [];
-    for (const { key, label, periods, usage: usages } of totals) {
-      const { fields: shared, quotaPeriod } = this.#sharedFieldsOf(periods);
-      const fields = { ...shared, ...shortenedStart(limit, key, shared, this.#deps.records) };
+    for (const total of totals) {
+      const { key, label, periods } = total;
+      const { fields, quotaPeriod } = this.#sharedFieldsOf(periods);
       const quota =
         limit && quotaPeriod && this.#deps.keys().quotaOf(limit.name, key, quotaPeriod, customers);
-      for (const usage of usages) {
-        yield { key, label, ...this.#usageFields(usage), ...quotaFields(usage, quota), ...fields };
+      const times = { ...fields, ...shortenedStart(limit, key, fields, this.#deps.records) };
+      if (hasExcessCredit(total)) {
+        for (const name of periods) this.#overcredited.add(name);
+        times.incompleteSince = times.from;
+        times.incompleteUntil = times.to;
+      }
+      for (const usage of withAdjustments(total)) {
+        yield { key, label, ...this.#usageFields(usage), ...quotaFields(usage, quota), ...times };
       }
     }
   }
@@ -166,7 +188,7 @@ export class UsageList {
     const related = all.filter((other) =>
       periods.some(({ billing }) => billing.end === other.billing.end),
     );
-    const fields = { ...this.#timesOf(periods), ...this.#gapOf(related) };
+    const fields = { ...this.#timesOf(periods), ...gapFields(this.#gapsOf(related)) };
     const shared = { fields, quotaPeriod: this.#quotaPeriodOf(periods) };
     this.#sharedFields.set(id, shared);
     return shared;
@@ -195,19 +217,15 @@ export class UsageList {
 
   #gapsIn(completeness: UsageCompleteness): [name: string, gap: Gap][] {
     return this.#contents.periods.flatMap((period) => {
-      const { name, start: from, end: to, isSplit } = period;
-      const gap = isSplit ? { from, to } : completeness.gapIn(name, period);
+      const { name } = period;
+      const isSplit = period.isSplit && !completeness.isAcknowledged(name, RENAMED);
+      const gap = isSplit ? wholeOf(period) : completeness.gapIn(name, period);
       return gap === undefined ? [] : [[name, gap]];
     });
   }
 
-  #gapOf(periods: readonly ListedPeriod[]): GapFields {
-    const gaps = periods.flatMap(({ name }) => this.#gaps.get(name) ?? []);
-    if (gaps.length === 0) return {};
-    return {
-      incompleteSince: inUtc(Math.min(...gaps.map(({ from }) => from))),
-      incompleteUntil: inUtc(Math.max(...gaps.map(({ to }) => to))),
-    };
+  #gapsOf(periods: readonly ListedPeriod[]): Gap[] {
+    return periods.flatMap(({ name }) => this.#gaps.get(name) ?? []);
   }
 
   /** Returns the fields that say what was used. */
@@ -216,16 +234,30 @@ export class UsageList {
     units,
     estimatedUnits,
     estimatedRequests,
-  }: Omit<KeyUsage, 'key'>): Omit<UsageRow, 'key' | 'label' | 'from' | 'to'> {
+    adjustedUnits,
+  }: AdjustedUsage): Omit<UsageRow, 'key' | 'label' | 'from' | 'to'> {
     const money = this.isMoney ? moneyFields(units, estimatedUnits) : undefined;
-    const counts = { units, estimatedUnits, estimatedRequests, ...money };
+    const counts = { units, estimatedUnits, estimatedRequests, adjustedUnits, ...money };
     return this.grouping === 'model' ? { model, ...counts } : counts;
   }
 }
 
+/** Returns the fields that show one time span which covers all of these gaps. */
+export function gapFields(gaps: readonly Gap[]): GapFields {
+  if (gaps.length === 0) return {};
+  return {
+    incompleteSince: inUtc(Math.min(...gaps.map(({ from }) => from))),
+    incompleteUntil: inUtc(Math.max(...gaps.map(({ to }) => to))),
+  };
+}
+
+function wholeOf({ start, end }: Period): Gap {
+  return { from: start, to: end };
+}
+
 /** The percentage is rounded down to two decimals, so that 100 means that nothing is left. */
 function quotaFields(
-  { units, estimatedUnits }: KeyUsage,
+  { units, estimatedUnits }: AdjustedUsage,
   quota: number | undefined,
 ): Pick<UsageRow, 'quota' | 'percentUsed'> {
   if (quota === undefined) return {};

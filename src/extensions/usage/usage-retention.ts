@@ -3,6 +3,7 @@ import type { Timer } from '../../base/clock.ts';
 import { pagesOf } from '../../base/pages.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { loadScript } from '../../redis/lua-script.ts';
+import { AdjustmentLedger } from './adjustment-ledger.ts';
 import { scanSet } from './set-scan.ts';
 import type { ExpiredLabels } from './usage-labels.ts';
 import type { UsageOptions } from './usage-losses.ts';
@@ -63,6 +64,7 @@ export class UsageRetention {
       const claimKeys = [keys.usageClaim, keys.usagePeriods, keys.usageExpiries];
       if (Number(await runner.run(this.#claimScript, claimKeys, [instance, CLAIM_MS])) === 1) {
         await this.#keepListedSets();
+        await new AdjustmentLedger(this.#options).deleteExpired();
         await this.#deleteExpiredSets();
         await this.#labels.store(this.#records);
       }

@@ -2,7 +2,8 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 
-const GapFields = Type.Object({
+/** The fields that say when usage may be missing. */
+export const GapFields = Type.Object({
   incompleteSince: Type.Optional(
     Type.String({
       description: 'Present only if units may be missing. Shows from when, in UTC.',
@@ -27,7 +28,8 @@ const Row = Type.Object({
   ),
   units: Type.Integer({
     description:
-      'The units that are known exactly, for example because the upstream reported them.',
+      'The units that are known exactly, for example because the upstream reported them. ' +
+      'They include `adjustedUnits`.',
   }),
   estimatedUnits: Type.Integer({
     description:
@@ -62,6 +64,9 @@ const Row = Type.Object({
   }),
   to: Type.String({ description: 'When the period ends.' }),
   ...GapFields.properties,
+  adjustedUnits: Type.Integer({
+    description: 'The sum of the adjustments. With `by=model`, the row without a model has it.',
+  }),
 });
 
 /** The usage list in JSON. */
@@ -80,7 +85,35 @@ export const UsageListSchema = Type.Object(
   { description: 'The units of each key in its period.' },
 );
 
+/** The usage list, as a client of the admin API reads it. */
+export type UsageListBody = Static<typeof UsageListSchema>;
 /** One row of the usage list. */
 export type UsageRow = Static<typeof Row>;
 /** The fields that say when usage may be missing. */
 export type GapFields = Static<typeof GapFields>;
+
+/** Selects a period, in the query of a list and in the bodies of changes. */
+export const PeriodChoice = Type.Optional(
+  Type.String({
+    description: '`current` (default), `last`, or a day in the period: `2026-10-31`.',
+    pattern: '^(current|last|\\d{4}-\\d{2}-\\d{2})$',
+  }),
+);
+
+/** Selects the unit of a list. */
+export const CurrencyChoice = Type.Optional(
+  Type.Enum(['USD', 'none'], {
+    description:
+      'Selects the usage in dollars, or in other units. Required only if the limit has changed ' +
+      'its unit in the period.',
+  }),
+);
+
+/** Names a client in the body of a request. It may be a credential. */
+export const ClientName = Type.String({
+  description:
+    'The name or label of a team, or the label, ID or API key of a customer. A client without a ' +
+    'record is written as `source=value`, or as the `key` of its row if that has several parts.',
+  minLength: 1,
+  maxLength: 8_192,
+});

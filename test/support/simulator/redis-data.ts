@@ -276,6 +276,11 @@ export class RedisData {
         return removed.length;
       }
       case 'ZRANGE': {
+        if (c === 'BYLEX') {
+          // Only the form `[from (to BYLEX LIMIT 0 1` is supported.
+          const first = set.ranked.find(([member]) => member >= a.slice(1) && member < b.slice(1));
+          return first === undefined ? [undefined] : [undefined, first[0]];
+        }
         if (c !== '' && c !== 'WITHSCORES')
           throw new LuaError(`the simulated Redis does not support ZRANGE with ${c}`);
         const { ranked } = set;

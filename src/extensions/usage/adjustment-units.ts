@@ -1,0 +1,34 @@
+/** The values that an adjustment may have, for the admin API and for `sluice usage adjust`. */
+import { formatMoney, parseMoney } from '../../base/money.ts';
+
+/** Thousands of such adjustments still add up to an exact number. */
+export const MAX_UNITS = 1_000_000_000_000;
+export const MAX_ID_LENGTH = 100;
+export const MAX_REASON_LENGTH = 500;
+
+/** How to write units. */
+export const UNITS_HINT =
+  'write a whole number up to a trillion without separators, such as 1500 or -200, or for a ' +
+  "budget in money an amount such as '-$1.50'";
+
+/** The units of an adjustment, and whether they were written in dollars. */
+export interface WrittenUnits {
+  readonly units: number;
+  readonly isMoney: boolean;
+}
+
+/** Reads a text such as `1500`, `-200` or `-$1.50`. Returns `undefined` if it is invalid. */
+export function parseUnits(text: string): WrittenUnits | undefined {
+  const magnitude = text.replace(/^[+-]/, '');
+  const isMoney = !/^\d+$/.test(magnitude);
+  const units = isMoney ? parseMoney(magnitude) : Number(magnitude);
+  if (units === undefined || units > MAX_UNITS) return undefined;
+
+  return { units: text.startsWith('-') && units > 0 ? -units : units, isMoney };
+}
+
+/** Formats units for people: `1 unit`, `-200 units` or `$1.50`. */
+export function formatUnits(units: number, isMoney: boolean): string {
+  if (isMoney) return formatMoney(units);
+  return `${units} ${Math.abs(units) === 1 ? 'unit' : 'units'}`;
+}
