@@ -71,7 +71,6 @@ export class AdjustmentBatch {
   readonly #usage: NonNullable<UsageRoutesDeps['usage']>;
   readonly #deps: UsageRoutesDeps;
   readonly #now: number;
-  readonly #keys: UsageKeys;
   readonly #periods: KeyPeriods;
   readonly #entries: Entry[] = [];
 
@@ -81,7 +80,6 @@ export class AdjustmentBatch {
     this.#usage = deps.usage;
     this.#deps = deps;
     this.#now = Math.floor(deps.clock.now());
-    this.#keys = new UsageKeys(limit, deps);
     this.#periods = new KeyPeriods(limit, deps.records, this.#now);
   }
 
@@ -89,11 +87,12 @@ export class AdjustmentBatch {
   async check(requested: readonly RequestedAdjustment[]): Promise<BatchResult> {
     const errors: AdjustmentRefusal[] = [];
     const entries: Entry[] = [];
+    const keys = await UsageKeys.of(this.#limit, this.#deps);
     const pages = yieldingPages(this.#deps.clock, requested.entries(), ENTRIES_PER_ITERATION);
     for await (const page of pages) {
       for (const [index, each] of page) {
         try {
-          entries.push(this.#entryOf(each, index));
+          entries.push(this.#entryOf(each, index, keys));
         } catch (error) {
           if (!(error instanceof ProblemError)) throw error;
           errors.push(refusalOf(index, error.problem));
@@ -162,11 +161,11 @@ export class AdjustmentBatch {
   }
 
   /** @throws ProblemError if the client, the units or the period are invalid */
-  #entryOf(requested: RequestedAdjustment, index: number): Entry {
+  #entryOf(requested: RequestedAdjustment, index: number, keys: UsageKeys): Entry {
     const { id, reason } = requested;
     const units = this.#unitsOf(requested.units);
     const wanted = parsePeriod(requested.period);
-    const { key, isRegistered } = this.#keys.find(requested.client);
+    const { key, isRegistered } = keys.find(requested.client);
 
     const stored = this.#periods.storedPeriodOf(key, wanted);
     if (this.#periods.realStartOf(key, stored) > this.#now) throw new ProblemError(FUTURE_PERIOD);

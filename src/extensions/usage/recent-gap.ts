@@ -3,7 +3,7 @@ import type { CalendarUnit } from '../../base/calendar.ts';
 import { periodAt } from '../../base/calendar.ts';
 import { DAY_MS } from '../../base/units.ts';
 import type { LimitConfig } from '../../config/config.ts';
-import { usageUnitOf } from '../../limiter/plans/usage-periods.ts';
+import { storedLimitName, usageUnitOf } from '../../limiter/plans/usage-periods.ts';
 import { periodOf } from './redis-usage.ts';
 import type { Gap, UsageLosses } from './usage-losses.ts';
 
@@ -26,11 +26,15 @@ const LONGEST_MONTH_MS = 31 * DAY_MS;
  * customers, if there are any. It makes no call, and reads the limits only if a loss is known.
  */
 export function recentGap(
-  losses: Pick<UsageLosses, 'gapIn' | 'markedPeriods'>,
+  losses: Pick<UsageLosses, 'gapIn' | 'gapOfLimits' | 'markedPeriods'>,
   billing: Billing,
 ): Gap | undefined {
-  const gapSince = (start: number) => losses.gapIn(ANY_LIMIT, { start, end: Infinity });
-  const ofAllLimits = gapSince(0) && gapSince(startOfLastPeriods(billing));
+  const gapOfAllLimits = (): Gap | undefined => {
+    const limits = [...billing.limits].filter((limit) => usageUnitOf(limit) !== undefined);
+    const names = limits.map(({ name }) => storedLimitName(name));
+    return losses.gapOfLimits(names, startOfLastPeriods({ ...billing, limits }));
+  };
+  const ofAllLimits = losses.gapIn(ANY_LIMIT, { start: 0, end: Infinity }) && gapOfAllLimits();
   const ofPeriods = losses.markedPeriods
     .filter((name) => isCurrentOrLast(name, billing.now))
     .map((name) => losses.gapIn(name, periodOf(name)));

@@ -3,12 +3,14 @@ import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { Candidate } from '../../admin/search/candidates.ts';
 import { namedCandidate, valueCandidates } from '../../admin/search/candidates.ts';
 import { keyOfClient } from '../../admin/search/client-key.ts';
+import { isKnownTeam, labelOf } from '../../admin/search/team-search.ts';
+import { yieldingPages } from '../../base/pages.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { formatPart } from '../../config/key-sources.ts';
 import { writtenId } from '../../customers/client-id.ts';
-import { isSameLabel } from '../../customers/records/label-index.ts';
-import { TEAM_TAG, teamId } from '../../customers/records/team-id.ts';
+import { comparableLabel, isSameLabel } from '../../customers/records/label-index.ts';
+import { RECORDS_PER_ITERATION } from '../../customers/records/record-replica.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { KeyReader } from '../../request/keys/key.ts';
@@ -40,12 +42,40 @@ export class UsageKeys {
   readonly #deps: AdminDeps;
   readonly #reader: KeyReader;
   /** The IDs of rotated keys, by the ID of their successor. */
-  #predecessors: Map<string, string> | undefined;
+  readonly #predecessors = new Map<string, string>();
+  /** The IDs of teams, by their comparable label. */
+  readonly #teams = new Map<string, string[]>();
 
-  constructor(limit: LimitConfig, deps: AdminDeps) {
+  private constructor(limit: LimitConfig, deps: AdminDeps) {
     this.#limit = limit;
     this.#deps = deps;
     this.#reader = KeyReader.ofLimit(limit);
+  }
+
+  /** Reads the records that have no index. Requests are served meanwhile. */
+  static async of(limit: LimitConfig, deps: AdminDeps): Promise<UsageKeys> {
+    const { records, clock } = deps;
+    const keys = new UsageKeys(limit, deps);
+    const idsOf = (kind: 'team' | 'rotation') =>
+      yieldingPages(clock, records.clientsWith(kind), RECORDS_PER_ITERATION);
+
+    for await (const ids of idsOf('team')) {
+      for (const id of ids) {
+        const label = labelOf(id, records);
+        if (label === undefined) continue;
+
+        const sameLabel = keys.#teams.get(comparableLabel(label)) ?? [];
+        sameLabel.push(id);
+        keys.#teams.set(comparableLabel(label), sameLabel);
+      }
+    }
+    for await (const ids of idsOf('rotation')) {
+      for (const id of ids) {
+        const rotation = records.ofClient('rotation', id);
+        if (rotation !== undefined) keys.#predecessors.set(rotation.successor, id);
+      }
+    }
+    return keys;
   }
 
   /** @throws ProblemError 404 if the name means no key of the limit, and 409 if it means several */
@@ -81,38 +111,21 @@ export class UsageKeys {
 
   #isRegistered(id: string): boolean {
     const { records } = this.#deps;
-    if (!id.startsWith(TEAM_TAG)) return records.customerEvenIfExpired(id) !== undefined;
-
-    const hasMembers = records.plansOfTeam(id.slice(TEAM_TAG.length)).length > 0;
-    return hasMembers || records.ofClient('team', id) !== undefined;
+    return records.customerEvenIfExpired(id) !== undefined || isKnownTeam(id, records);
   }
 
   /** Returns the customers and teams with a label, and the keys that those customers replace. */
   #withLabel(label: string): Candidate[] {
     const { records } = this.#deps;
-    const labelOf = (id: string): string =>
-      (records.ofClient('customer', id) ?? records.ofClient('team', id))?.label ?? '';
-    const teams = records.teamsWithLabel(label).map(({ name }) => teamId(name));
+    const teams = this.#teams.get(comparableLabel(label)) ?? [];
     const inAnyCase = [...records.customersWithLabel(label), ...teams];
-    const exact = inAnyCase.filter((id) => isSameLabel(labelOf(id), label));
+    const exact = inAnyCase.filter((id) => isSameLabel(labelOf(id, records) ?? '', label));
     const ids = exact.length > 0 ? exact : inAnyCase;
 
     // After a rotation, a label would mean another row than before, and an ID could count twice.
-    const replaced = ids.flatMap((id) => this.#predecessorOf(id) ?? []);
+    const replaced = ids.flatMap((id) => this.#predecessors.get(id) ?? []);
     const config = this.#deps.config();
     return [...ids, ...replaced].flatMap((id) => namedCandidate(id, config) ?? []);
-  }
-
-  #predecessorOf(id: string): string | undefined {
-    const { records } = this.#deps;
-    if (this.#predecessors === undefined) {
-      this.#predecessors = new Map();
-      for (const old of records.clientsWith('rotation')) {
-        const rotation = records.ofClient('rotation', old);
-        if (rotation !== undefined) this.#predecessors.set(rotation.successor, old);
-      }
-    }
-    return this.#predecessors.get(id);
   }
 
   #soleKeyOf(candidates: readonly Candidate[]): string {

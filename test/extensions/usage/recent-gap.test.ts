@@ -27,8 +27,9 @@ function isReported(time: string, limits: readonly object[], firstDays = new Set
   const at = Date.parse(time);
   const gapIn = (_name: string, { start, end }: Period) =>
     start <= at && at < end ? { from: at, to: at } : undefined;
+  const gapOfLimits = (_limits: unknown, start: number) => gapIn('', { start, end: Infinity });
   const billing = { limits: limitsOf(limits), firstDays, now: NOW };
-  return recentGap({ gapIn, markedPeriods: [] }, billing) !== undefined;
+  return recentGap({ gapIn, gapOfLimits, markedPeriods: [] }, billing) !== undefined;
 }
 
 it('a loss is reported until the period after it has ended, for any limit', () => {
@@ -56,7 +57,10 @@ it('a marked period is reported even if its limit is gone', () => {
     const gapIn = (wanted: string, period: Period) =>
       wanted === name ? { from: period.start, to: period.end } : undefined;
     const billing = { limits: [], firstDays: new Set<number>(), now: NOW };
-    return recentGap({ gapIn, markedPeriods: [name] }, billing) !== undefined;
+    return (
+      recentGap({ gapIn, gapOfLimits: () => undefined, markedPeriods: [name] }, billing) !==
+      undefined
+    );
   };
   assert.equal(isMarkReported('2027-02-01', '2027-03-01'), true);
   assert.equal(isMarkReported('2027-01-01', '2027-02-01'), false);

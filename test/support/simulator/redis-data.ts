@@ -298,7 +298,8 @@ export class RedisData {
 }
 
 function argumentsOf(command: string, args: readonly LuaValue[]): string[] {
-  if (args.length > (MAX_ARGUMENTS[command] ?? args.length))
+  const isFirstByLex = command === 'ZRANGE' && args.slice(3).join(' ') === 'BYLEX LIMIT 0 1';
+  if (args.length > (MAX_ARGUMENTS[command] ?? args.length) && !isFirstByLex)
     throw new LuaError(`the simulated Redis does not support ${command} ${args.join(' ')}`);
   if (args.some((value) => typeof value !== 'string' && typeof value !== 'number'))
     throw new LuaError('ERR command arguments must be strings or integers');
