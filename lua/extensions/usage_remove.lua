@@ -6,6 +6,8 @@ KEYS[1]  the sorted set
 
 ARGV     the members
 
-Reply    the number of members that it had
+Reply    nothing
 ]]
-return redis.call('ZREM', KEYS[1], unpack(ARGV))
+for _, member in ipairs(ARGV) do
+  redis.call('ZREM', KEYS[1], member)
+end

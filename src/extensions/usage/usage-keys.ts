@@ -111,7 +111,8 @@ export class UsageKeys {
 
   #isRegistered(id: string): boolean {
     const { records } = this.#deps;
-    return records.customerEvenIfExpired(id) !== undefined || isKnownTeam(id, records);
+    const hasRecord = (kind: 'customer' | 'rotation'): boolean => records.has({ kind, client: id });
+    return hasRecord('customer') || hasRecord('rotation') || isKnownTeam(id, records);
   }
 
   /** Returns the customers and teams with a label, and the keys that those customers replace. */

@@ -284,7 +284,7 @@ describe('the usage list after a change', () => {
 
     assert.deepEqual((await shop.list('', 'renamed')).formerLimits, ['quota']);
     const [header, row] = await shop.csv('', 'renamed');
-    assert.match(`${header} ${row}`, /,formerLimits .*,"quota"$/);
+    assert.match(`${header} ${row}`, /,formerLimits,adjustedUnits .*,"quota","0"$/);
     await shop.use([{ units: 5 }]);
     assert.match(String((await shop.csv('', 'renamed'))[1]), /^"acme",.*,"quota"$/);
     assert.match(String(problemOf(await shop.call('', 'other')).hint), /with usage: quota/);
@@ -332,7 +332,7 @@ describe('the usage list after a change', () => {
     shop.goTo('2027-01-10');
     shop.change({}, 'renamed');
     const [, row] = await shop.csv('period=last', 'renamed');
-    assert.match(String(row), /^"","","0",.*"2027-01-01T00:00:00.000Z","quota"$/);
+    assert.match(String(row), /^"","","0",.*"2027-01-01T00:00:00.000Z","quota","0"$/);
   });
 
   it('is not marked if another limit was removed', async () => {

@@ -199,7 +199,7 @@ describe('a budget in money', () => {
     const csv = await request({ port: app.adminPort, path: `${path}?by=model`, headers });
     assert.match(
       csv.text(),
-      /,estimatedRequests,amount,estimatedAmount,currency,model,incompleteUntil\r\n/,
+      /,estimatedRequests,amount,estimatedAmount,currency,model,incompleteUntil,adjustedUnits\r\n/,
     );
     assert.match(csv.text(), /,"0\.003000","0\.000000","USD","'=own b",""\r\n/);
   });

@@ -139,7 +139,10 @@ describe('GET /v1/limits/{limit}/usage', () => {
     await shop.use(rows);
 
     const [header, ...lines] = await shop.csv('by=model');
-    assert.match(String(header), /Since,estimatedUnits,estimatedRequests,model,incompleteUntil$/);
+    assert.match(
+      String(header),
+      /Since,estimatedUnits,estimatedRequests,model,incompleteUntil,adjustedUnits$/,
+    );
     for (const [i, cell] of [...texts.map((text) => `'${text}`), "a;'=1", 'gpt-4'].entries()) {
       assert.ok(lines[i]?.startsWith(`"'=${i}","","7",`), lines[i]);
       assert.ok(lines[i]?.endsWith(`,"5","2","${cell}",""`), lines[i]);

@@ -67,7 +67,7 @@ describe('usage for invoices', () => {
     assert.ok(incompleteSince !== undefined);
     assert.ok(hasLogged(app, 'usage: marked as incomplete'));
     const csv = await request({ port: app.adminPort, path: PATH, headers: { accept: 'text/csv' } });
-    assert.match(csv.text(), new RegExp(`,"${incompleteSince}","0","0","","","[^"]+Z"\r\n$`));
+    assert.match(csv.text(), new RegExp(`,"${incompleteSince}","0","0","","","[^"]+Z","0"\r\n$`));
     assert.ok(csv.header('sluice-counted-since') !== undefined);
     const metrics = await request({ port: app.adminPort, path: '/metrics' });
     assert.match(metrics.text(), /^sluice_usage_losses_total 1$/m);

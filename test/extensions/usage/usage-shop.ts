@@ -77,6 +77,15 @@ export async function startShop(settings: object = {}, options: AdminOptions = {
     hooks,
     records,
     call,
+    usage,
+    /** Sends a body to a route below the usage of a limit, such as `adjustments`. */
+    post: (route: string, body: object, limit = 'quota') =>
+      admin.call({
+        method: 'POST',
+        path: `/v1/limits/${limit}/usage/${route}`,
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify(body),
+      }),
     url: `http://127.0.0.1:${admin.port}${pathOf('', 'quota')}`,
     [Symbol.asyncDispose]: () => admin[Symbol.asyncDispose](),
     goTo(time: string | number): void {

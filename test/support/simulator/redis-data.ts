@@ -276,11 +276,7 @@ export class RedisData {
         return removed.length;
       }
       case 'ZRANGE': {
-        if (c === 'BYLEX') {
-          // Only the form `[from (to BYLEX LIMIT 0 1` is supported.
-          const first = set.ranked.find(([member]) => member >= a.slice(1) && member < b.slice(1));
-          return first === undefined ? [undefined] : [undefined, first[0]];
-        }
+        if (c === 'BYLEX') return firstByLex(set, a, b);
         if (c !== '' && c !== 'WITHSCORES')
           throw new LuaError(`the simulated Redis does not support ZRANGE with ${c}`);
         const { ranked } = set;
@@ -295,6 +291,12 @@ export class RedisData {
         throw new LuaError(`the simulated Redis does not support ${name}`);
     }
   }
+}
+
+/** Replies to `ZRANGE key [from (to BYLEX LIMIT 0 1`, the only form that scripts use. */
+function firstByLex({ ranked }: SortedSet, from: string, to: string): LuaValue {
+  const first = ranked.find(([member]) => member >= from.slice(1) && member < to.slice(1));
+  return first === undefined ? [undefined] : [undefined, first[0]];
 }
 
 function argumentsOf(command: string, args: readonly LuaValue[]): string[] {
