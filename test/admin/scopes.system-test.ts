@@ -35,11 +35,12 @@ const CONFIG = {
 /** The scopes that are enough for an operation, in addition to `all`. */
 function scopesFor(method: string, path: string): readonly AdminScope[] {
   if (['/healthz', '/readyz', '/metrics'].includes(path)) return ADMIN_SCOPES;
+  if (path === '/v1/backup') return [];
 
   const scopes: AdminScope[] = [];
   const isQuery = ['/v1/explain', '/v1/search', '/v1/customers/search'].includes(path);
   if (['GET', 'HEAD'].includes(method) || isQuery) scopes.push('read');
-  if (path.startsWith('/v1/customers')) scopes.push('customers');
+  if (path.startsWith('/v1/customers') || path.startsWith('/v1/teams')) scopes.push('customers');
   if (path.startsWith('/v1/blocked') || path.endsWith('/ban')) scopes.push('block');
   return scopes;
 }
@@ -84,7 +85,10 @@ describe('the scopes of admin tokens', () => {
       for (const name of [...ADMIN_SCOPES, 'plain']) {
         const where = `${method} ${path} with ${name}`;
         const { status } = await call(app, name, method, path);
-        assert.equal(status === 403, !enough.includes(name), `${where}: ${status}`);
+        // OpenAPI lists the alternatives, but this operation needs the scope `block` in addition.
+        const lacksBlock =
+          name === 'customers' && method === 'DELETE' && path.endsWith('/rotation');
+        assert.equal(status === 403, !enough.includes(name) || lacksBlock, `${where}: ${status}`);
 
         const isDocumented =
           documented.length === 0 || ['all', 'plain', ...documented].includes(name);
