@@ -16,6 +16,8 @@ import {
 const SUPPORTED_CUSTOMERS = 100_000;
 /** Matches a key that a spreadsheet may have treated as a number. */
 const NUMBER = /^\d+$/;
+/** Matches the spaces in a name, and a punctuation mark at its end. */
+const EASILY_OVERLOOKED = /\s|[.,;:]$/g;
 
 const HASH_WARNING =
   'a sha256 matches no request if its key contains "=", ",", "%", a space or a character ' +
@@ -162,19 +164,28 @@ function keyWarnings(rows: readonly CsvRow<Column>[]): string[] {
   return warnings;
 }
 
-/** Names that only look alike are different teams, each with a quota and an invoice of its own. */
+/**
+ * Names that only look alike are different teams, each with a quota and an invoice of its own. They
+ * are not errors, because generated names can differ only in case.
+ */
 function teamWarnings(rows: readonly CsvRow<Column>[]): string[] {
   const firstRows = new Map<string, CsvRow<Column>>();
+  const pairs = new Map<string, string>();
   for (const row of rows) {
-    const name = row.cells.team?.normalize().toLowerCase() ?? '';
-    const first = firstRows.get(name) ?? row;
-    firstRows.set(name, first);
-    if (first.cells.team === row.cells.team) continue;
+    const { team } = row.cells;
+    if (!team) continue;
 
-    return [
-      `the teams of rows ${first.number} and ${row.number} differ only in case or encoding, ` +
-        'and count as two teams (if they are one team, spell it the same way in all rows)',
-    ];
+    const look = team.normalize('NFKC').toLowerCase().replace(EASILY_OVERLOOKED, '');
+    const first = firstRows.get(look) ?? row;
+    firstRows.set(look, first);
+    if (first.cells.team !== team && !pairs.has(team)) {
+      pairs.set(team, `rows ${first.number} and ${row.number}`);
+    }
   }
-  return [];
+  return Array.from(
+    pairs.values(),
+    (pair) =>
+      `the teams in ${pair} look alike, but are two teams with separate quotas ` +
+      '(if they are one team, spell its name the same way in all rows)',
+  );
 }

@@ -2,14 +2,13 @@
 import { csvLine } from '../admin/csv.ts';
 import type { TeamEntry } from '../admin/import-entries.ts';
 import { CUSTOMER_FIELDS } from '../admin/import-entries.ts';
-import { reasonOf } from '../base/errors.ts';
-import { FORBIDDEN } from '../base/network/statuses.ts';
 import { printableJson } from '../base/text/printable.ts';
 import { writtenId } from '../customers/client-id.ts';
 import { teamId } from '../customers/records/team-id.ts';
-import { AdminResponseError, listClients } from './admin-client.ts';
+import { listClients } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
+import { blockedClients } from './blocked-clients.ts';
 import { printResult, tableOf } from './customer.ts';
 import { TEAM_COLUMNS } from './customer-import-cells.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
@@ -50,19 +49,11 @@ export function listCustomersCommand({ team, ...flags }: ListFlags): Promise<num
   });
 }
 
-/** A block is a record of its own, so a blocked customer looks like any other in the list. */
 async function warnOfBlocked(
   customers: readonly ListedCustomer[],
   admin: AdminListener,
 ): Promise<void> {
-  const blocks = await listClients<ListedCustomer>(admin, '/v1/blocked').catch((error: unknown) => {
-    // A token with only the scope `customers` may not know who is blocked.
-    const isForbidden = error instanceof AdminResponseError && error.status === FORBIDDEN;
-    if (!isForbidden) printError(`warning: it is not known who is blocked: ${reasonOf(error)}`);
-    return [];
-  });
-
-  const blocked = new Set(blocks.map(({ client }) => client));
+  const blocked = await blockedClients(admin);
   for (const { client, label, rotation } of customers) {
     // The list itself shows that a rotated key is refused.
     const isBlocked = blocked.has(client) && !rotation?.hasEnded;

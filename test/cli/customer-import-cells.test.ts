@@ -1,8 +1,10 @@
 /** The cells of an imported row, and the damage that spreadsheets do to them. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { parseCsvFile } from '../../src/cli/csv-file.ts';
 import type { Cells } from '../../src/cli/customer-import-cells.ts';
 import { customerOf, teamOf } from '../../src/cli/customer-import-cells.ts';
+import { CUSTOMER_FORMAT, CustomerSheet } from '../../src/cli/customer-import-sheet.ts';
 
 describe('the cells of an imported row', () => {
   it('clears the field of an empty cell, but not that of a team', () => {
@@ -51,6 +53,27 @@ describe('the cells of an imported row', () => {
       assert.throws(() => customerOf(cells), expected);
     });
   }
+
+  it('warns of keys that were numbers, and of teams that look alike', () => {
+    const teams = [
+      'café',
+      'café',
+      'CAFÉ',
+      'CAFÉ',
+      'cafe\u0301',
+      'café.',
+      'ｃafé',
+      'cafe',
+      '1.1',
+      '11',
+    ];
+    const file = `key,team\n${teams.map((team, i) => `${i < 9 ? 'k' : ''}${i},${team}\n`).join('')}`;
+    const { warnings } = new CustomerSheet(parseCsvFile(Buffer.from(file), CUSTOMER_FORMAT));
+    assert.deepEqual(
+      warnings.map((warning) => /digits, as in row \d+|rows \d and \d/.exec(warning)?.[0]),
+      ['digits, as in row 11', 'rows 2 and 4', 'rows 2 and 6', 'rows 2 and 7', 'rows 2 and 8'],
+    );
+  });
 
   it('accepts keys that only resemble damage', () => {
     for (const key of ['12e45', '1E15', '#abc1', 'total-7f3a', 'null_8aF', '-Zx9', 'YWJjZA==']) {
