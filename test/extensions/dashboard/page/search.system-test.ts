@@ -8,6 +8,7 @@ import { openPage, startBrowser, textOf } from '../../../support/clients/browser
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
+import { startShop } from '../../../support/instances/shop.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE } from '../../../support/time/patience.ts';
@@ -133,6 +134,34 @@ describe('the search on the dashboard', () => {
     await search(page, 'Acme Crop');
     await expectText(page, '#search-summary', /^No customer and no counter matches\.$/);
     assert.equal(await textOf(page, '#search-matches'), '');
+    assert.deepEqual(errors, []);
+  });
+
+  it('finds a team by its label, and blocks it from the dialog of its quota', async () => {
+    await using shop = await startShop({
+      customers: 'header:x-api-key',
+      routes: [{ respond: {}, limits: ['api'] }],
+      limits: { api: { key: 'customer:team', rate: '1/1h', plans: { pro: { rate: '9/1h' } } } },
+    });
+    await shop.admin('PUT', '/v1/teams/acme', { label: '<i>Acme Corp', plan: 'pro' });
+    await shop.admin('PUT', `/v1/customers/${KEY}`, { label: 'Ada', team: 'acme' });
+    await using watched = await openPage(browser, `${shop.app.adminUrl}/#/clients`);
+    const { page, errors } = watched;
+
+    await search(page, 'acme corp');
+    await expectText(page, '#search-matches', /^<i>Acme Corp .* plan pro .* 9 of 9 left/);
+    await page.click('[aria-label="Details… <i>Acme Corp in api"]');
+    await eventually(
+      'the ID of the team',
+      async () => (await page.inputValue('#c-client')) === 'customer:team=acme',
+    );
+    await page.click('[data-list="blocked"]');
+    await expectText(page, '#search-matches', /This client is blocked/);
+    assert.equal(await shop.statusOf(KEY), 403);
+
+    await search(page, 'Ada');
+    const facts = /plan pro from its team · team acme "<i>Acme Corp" .* The team of this client is/;
+    await expectText(page, '#search-matches', facts);
     assert.deepEqual(errors, []);
   });
 

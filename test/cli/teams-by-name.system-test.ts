@@ -1,0 +1,97 @@
+/** `sluice block`, `sluice quota` and `sluice top` know a team by its name and by its label. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { hashText } from '../../src/request/keys/key-hash.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
+import { startShop } from '../support/instances/shop.ts';
+
+const ADA = `credential=${hashText('ada')}`;
+
+/** Starts an instance with the team `acme`, whose key `ada` inherits its plan. */
+async function start(keyLabel = 'Ada') {
+  const shop = await startShop({
+    customers: 'header:x-api-key',
+    routes: [{ respond: {}, limits: ['by-team', 'by-key'] }],
+    limits: {
+      'by-team': { key: 'customer:team', rate: '5/1h', plans: { pro: { rate: '50/1h' } } },
+      'by-key': { key: 'header:x-api-key', rate: '7/1h', plans: { pro: {} } },
+    },
+  });
+  const team = await shop.admin('PUT', '/v1/teams/acme', { label: 'ACME Corp', plan: 'pro' });
+  assert.equal(team.status, 200);
+  await shop.admin('PUT', '/v1/customers/ada', { label: keyLabel, team: 'acme' });
+
+  const run = (...args: readonly string[]) =>
+    runSluice([...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]);
+  return { ...shop, run };
+}
+
+describe('sluice block', () => {
+  it('blocks, lists and unblocks a team by its ID or its label', async () => {
+    await using shop = await start();
+
+    const blocked = await shop.run('block', 'ACME Corp', '--reason', 'unpaid');
+    assert.deepEqual(
+      [blocked.stdout, blocked.stderr],
+      ['customer:team=acme (ACME Corp) is blocked\n', ''],
+    );
+    assert.equal(await shop.statusOf('ada'), 403);
+    const { stdout: list } = await shop.run('block', '--list');
+    assert.match(list, /customer:team=acme +ACME Corp +never +unpaid/);
+    assert.match((await shop.run('quota', 'Ada')).stdout, /, blocked with its team\), matched/);
+
+    const unblocked = await shop.run('unblock', 'customer:team=acme');
+    assert.equal(unblocked.stdout, 'customer:team=acme is unblocked\n');
+    assert.equal(await shop.statusOf('ada'), 200);
+  });
+
+  it('blocks nobody by a label that a team shares with a key', async () => {
+    await using shop = await start('ACME Corp');
+    const { code, stderr } = await shop.run('block', 'ACME Corp');
+    assert.equal(code, 1);
+    assert.ok(stderr.includes(`use one of these IDs: customer:team=acme, ${ADA}`), stderr);
+    assert.equal(await shop.statusOf('ada'), 200);
+  });
+
+  it('warns of a team without keys, and names the team that has this label', async () => {
+    await using shop = await start();
+    const { stderr } = await shop.run('block', 'customer:team=ACME Corp', 'customer:team=acne');
+    assert.match(stderr, /has no keys.*the label of customer:team=acme.*\n.*check the spelling/);
+    assert.equal(await shop.statusOf('ada'), 200);
+  });
+});
+
+describe('sluice quota', () => {
+  it('finds a team by its name and label, and shows the plan that a key inherits', async () => {
+    await using shop = await start();
+    await shop.statusOf('ada');
+
+    for (const [text, matchedBy] of [
+      ['acme', 'name'],
+      ['acme corp', 'label'],
+      ['corp', 'a part of the label'],
+    ] as const) {
+      const { stdout } = await shop.run('quota', text);
+      assert.ok(stdout.startsWith(`customer:team=acme (ACME Corp, plan pro), matched by ${matchedBy}\n`), stdout);
+      assert.match(stdout, /^by-team.*: 49 of 50 left/m);
+    }
+    const { stdout } = await shop.run('quota', 'Ada');
+    assert.ok(stdout.startsWith(`${ADA} (Ada, plan pro from its team, team acme "ACME Corp")`));
+    assert.match((await shop.run('top')).stdout, /acme \(ACME Corp, plan pro\)/);
+  });
+
+  it('takes a label of a team and its key for what the limit counts', async () => {
+    await using shop = await start('ACME Corp');
+    await shop.statusOf('ada');
+    const reset = (limit: string) => shop.run('quota', 'ACME Corp', '--limit', limit, '--reset');
+
+    const ofTeam = await reset('by-team');
+    assert.deepEqual([ofTeam.code, ofTeam.stderr], [0, '']);
+    assert.match(ofTeam.stdout, /reset the quota of customer:team=acme\n/);
+    const ofKey = await reset('by-key');
+    assert.ok(ofKey.stdout.includes(`reset the quota of ${ADA}\n`), ofKey.stderr);
+
+    await shop.admin('PUT', '/v1/customers/bob', { label: 'ACME Corp', team: 'other' });
+    assert.match((await reset('by-team')).stderr, /not certain which client/);
+  });
+});
