@@ -53,7 +53,10 @@ describe('a key of a blocked team', () => {
 
         const { status, detail } = problemOf(await shop.call('sales', method, path, body));
         assert.equal(status, 403, `${method} ${JSON.stringify(body)}`);
-        assert.match(detail, /lacks the scope "block", .* leave the blocked team customer:team=acme/);
+        assert.match(
+          detail,
+          /lacks the scope "block", .* leave the blocked team customer:team=acme/,
+        );
         assert.deepEqual((await shop.call('sales', 'GET', ADA)).json(), { team: 'acme' });
         assert.equal(await shop.statusOf('ada'), 403);
 

@@ -72,7 +72,10 @@ describe('sluice quota', () => {
       ['corp', 'a part of the label'],
     ] as const) {
       const { stdout } = await shop.run('quota', text);
-      assert.ok(stdout.startsWith(`customer:team=acme (ACME Corp, plan pro), matched by ${matchedBy}\n`), stdout);
+      assert.ok(
+        stdout.startsWith(`customer:team=acme (ACME Corp, plan pro), matched by ${matchedBy}\n`),
+        stdout,
+      );
       assert.match(stdout, /^by-team.*: 49 of 50 left/m);
     }
     const { stdout } = await shop.run('quota', 'Ada');
@@ -94,4 +97,21 @@ describe('sluice quota', () => {
     await shop.admin('PUT', '/v1/customers/bob', { label: 'ACME Corp', team: 'other' });
     assert.match((await reset('by-team')).stderr, /not certain which client/);
   });
+});
+
+it('a label means the new key after a rotation, and the old key shows its state', async () => {
+  await using shop = await start();
+  const rotated = await shop.admin('POST', '/v1/customers/ada/rotate', { key: 'new', grace: '0s' });
+  assert.equal(rotated.status, 200, rotated.text());
+
+  const { stdout } = await shop.run('quota', 'Ada');
+  assert.ok(stdout.startsWith(`credential=${hashText('new')} (Ada, `), stdout);
+  assert.match((await shop.run('quota', ADA)).stdout, /rotated, refused\), matched/);
+  assert.match((await shop.admin('GET', '/v1/customers?team=acme')).text(), /"hasEnded":true/);
+
+  for (const code of [0, 1]) {
+    const unblocked = await shop.run('unblock', ADA);
+    assert.equal(unblocked.code, code);
+    assert.match(unblocked.stderr, /has been rotated, so it is still refused/);
+  }
 });

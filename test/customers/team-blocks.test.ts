@@ -4,6 +4,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
+import { systemClock } from '../../src/base/clock.ts';
 import { validateConfig } from '../../src/config/load-config.ts';
 import { blockId, readBlockOrId, writtenId } from '../../src/customers/client-id.ts';
 import { teamId } from '../../src/customers/records/team-id.ts';
@@ -49,8 +50,7 @@ describe('the block of a team', () => {
 
   it('finds a key outside the source of customers, behind another key, and after its expiry', async () => {
     await using shop = await start();
-    await shop.admin('PUT', '/v1/customers/old', { team: 'acme', expires: '2100-01-01T00:00:00Z' });
-    const aMomentAgo = new Date(shop.app.clock.now() - 1).toISOString();
+    const aMomentAgo = new Date(systemClock.now() - 1).toISOString();
     await shop.admin('PUT', '/v1/customers/old', { team: 'acme', expires: aMomentAgo });
     await shop.admin('PUT', ACME, {});
 
@@ -91,7 +91,13 @@ describe('the block of a team', () => {
     await using app = await startInProcessWithForwardAuth(OPEN);
     const json = { 'content-type': 'application/json' };
     const put = (path: string, body: object) =>
-      request({ port: app.adminPort, method: 'PUT', path, headers: json, body: JSON.stringify(body) });
+      request({
+        port: app.adminPort,
+        method: 'PUT',
+        path,
+        headers: json,
+        body: JSON.stringify(body),
+      });
     await put('/v1/customers', { customers: CUSTOMERS });
     await put(ACME, {});
 
@@ -150,6 +156,6 @@ it('a block names any team by the ID that Sluice prints for it', () => {
       const client = readBlockOrId(writtenId(teamId(name)));
       assert.equal('value' in client && blockId(client.value), teamId(name));
     }),
-    randomRuns(300),
+    { numRuns: randomRuns(3_000) },
   );
 });

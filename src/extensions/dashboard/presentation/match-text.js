@@ -51,6 +51,15 @@ export function teamText({ customer, team }) {
 }
 
 /**
+ * Says until when a key works if another key has replaced it.
+ * @param {Pick<Match, 'rotation'>} match
+ */
+export function rotationText({ rotation }) {
+  if (rotation === undefined) return undefined;
+  return rotation.hasEnded ? 'rotated, refused' : `rotated, works until ${rotation.endsAt}`;
+}
+
+/**
  * Returns whether a key is blocked because its team is.
  * @param {Match} match
  */
