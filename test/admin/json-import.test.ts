@@ -47,7 +47,7 @@ it('an import gives no position if a numeric key has changed the order of the en
 
 it('an import does not quote a key that it could take for a claim', async () => {
   const jwt = { jwks: 'http://127.0.0.1:9/keys', issuer: 'issuer', audience: 'api' };
-  const config = { ...SHOP, jwt, customers: 'jwt:sub|header:x-api-key' };
+  const config = { jwt, customers: 'jwt:sub|header:x-api-key', routes: [{ respond: {} }] };
   const { detail } = await refusalOf({ secret: { team: '' } }, config);
   assert.match(detail, /^entry 1 .* not clear whether this is an API key/);
 });

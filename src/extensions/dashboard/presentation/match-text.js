@@ -56,7 +56,8 @@ export function teamText({ customer, team }) {
  */
 export function rotationText({ rotation }) {
   if (rotation === undefined) return undefined;
-  return rotation.hasEnded ? 'rotated, refused' : `rotated, works until ${rotation.endsAt}`;
+  if (rotation.hasEnded) return 'rotated, refused';
+  return `rotated, stops at ${rotation.endsAt.replace(/\.\d+Z$/, 'Z')}`;
 }
 
 /**
