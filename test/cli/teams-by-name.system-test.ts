@@ -80,7 +80,7 @@ describe('sluice quota', () => {
     }
     const { stdout } = await shop.run('quota', 'Ada');
     assert.ok(stdout.startsWith(`${ADA} (Ada, plan pro from its team, team acme "ACME Corp")`));
-    assert.match((await shop.run('top')).stdout, /acme \(ACME Corp, plan pro\)/);
+    assert.match((await shop.run('top', '--once')).stdout, /acme \(ACME Corp, plan pro\)/);
   });
 
   it('takes a label of a team and its key for what the limit counts', async () => {
