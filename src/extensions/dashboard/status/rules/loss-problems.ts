@@ -31,7 +31,7 @@ function tooSmallProblem(): Problem {
   );
 }
 
-/** This is only a warning, because it lasts until the next period has ended, and has no remedy. */
+/** This is only a warning, because requests are not affected, and it can last for two periods. */
 export function usageProblems({ usageGap }: SnapshotData): Problem[] {
   if (usageGap === undefined) return [];
 
@@ -41,7 +41,8 @@ export function usageProblems({ usageGap }: SnapshotData): Problem[] {
     warn(
       'Usage for invoices may be missing',
       `The current or the last period may lack usage from ${from} to ${to}`,
-      'Before you send invoices, check the rows of the usage list that have incompleteSince',
+      'Before you send invoices, find the marked rows with sluice usage list, add what is ' +
+        'missing with sluice usage adjust, and run sluice usage acknowledge',
     ),
   ];
 }
