@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { BackupEntry } from '../../src/admin/backup/backup-entries.ts';
 import type { RestoreReport } from '../../src/admin/backup/restore-report.ts';
+import { DAY_MS } from '../../src/base/units.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -65,6 +66,11 @@ async function register({ sluice }: Instance, ...keys: string[]): Promise<void> 
   for (const key of keys) await sluice.admin('PUT', `/v1/customers/${key}`, { label: key });
 }
 
+function adjust({ sluice }: Instance, client: string, id: string, units: number): Promise<void> {
+  const adjustments = [{ client, id, units, reason: 'test' }];
+  return sluice.admin('POST', '/v1/limits/monthly/usage/adjustments', { adjustments });
+}
+
 function readUsage({ sluice }: Instance): Promise<UsageList> {
   return sluice.admin('GET', '/v1/limits/monthly/usage');
 }
@@ -103,6 +109,44 @@ describe('a restore', { concurrency: true }, () => {
     await target.sluice.assertLeft('/', 'kept', 2);
     await target.sluice.assertLeft('/', 'busy', 3);
     await eventually('new units are added', async () => (await unitsOf(target))['kept'] === 5);
+  });
+
+  it('counts an adjustment once, and keeps a later credit in the quota', async () => {
+    await using redis = await startRedis();
+    await using source = await startOn(redis, 'source');
+    await register(source, 'acme', 'migrated');
+    await source.sluice.spend('/', 'acme', 3);
+    await adjust(source, 'acme', 'extra', 1);
+    await adjust(source, 'migrated', 'so-far', 4);
+    await adjust(source, 'migrated', 'disputed', 1);
+    const backup = await backUp(source);
+
+    await using target = await startOn(redis, 'target');
+    await register(target, 'migrated');
+    await adjust(target, 'migrated', 'disputed', 2);
+    const { warnings } = await restore(target, backup);
+    await adjust(target, 'acme', 'credit', -3);
+    await restore(target, backup);
+
+    assert.match(String(warnings), /^the adjustment disputed of \S+ has other values than/);
+    assert.deepEqual(await unitsOf(target), { acme: 1, migrated: 6 });
+    await target.sluice.assertLeft('/', 'acme', 4);
+    await target.sluice.assertLeft('/', 'migrated', 0);
+  });
+
+  it('brings back the label of a customer whose record was purged', async () => {
+    await using redis = await startRedis();
+    const [client, keptUntil] = ['ip=203.0.113.7', String(Date.now() + DAY_MS)];
+    await redis.cli('SET', `source:{fleet}:usage-label:${client}`, 'Trial');
+    await redis.cli('ZADD', 'source:{fleet}:usage-expiries', keptUntil, `label ${client}`);
+    await using source = await startOn(redis, 'source');
+    await using target = await startOn(redis, 'target');
+
+    await restore(target, await backUp(source));
+
+    assert.equal(await redis.cli('GET', `target:{fleet}:usage-label:${client}`), 'Trial');
+    const expiry = redis.cli('ZSCORE', 'target:{fleet}:usage-expiries', `label ${client}`);
+    assert.equal(await expiry, keptUntil);
   });
 
   it('counts no unit twice that a surviving instance sends again', async () => {

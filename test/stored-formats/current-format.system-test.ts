@@ -8,12 +8,13 @@ import { globSync, readdirSync, readFileSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
 import { it } from 'node:test';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
+import { BACKUP_FILE } from '../support/stored-samples/backup.ts';
 import { parseDump } from '../support/stored-samples/redis-dump.ts';
 import { SAMPLES, writeSample } from '../support/stored-samples/samples.ts';
 import { REDIS_DUMP } from '../support/stored-samples/stores.ts';
 
 /** What a crash or a loss leaves behind depends on timing, so these parts have no fixed shapes. */
-const STEADY_FILES = '{redis,data-*}/**';
+const STEADY_FILES = '{redis,data-*,backup}/**';
 /** Whether a key with a shorter TTL still exists at the end also depends on timing. */
 const MIN_TTL_MS = 5 * 60_000;
 const DATA_HEADER = '["sluice ';
@@ -44,9 +45,19 @@ function shapesInDataFile(text: string): string[] {
   return [`${header[0]} ${shapeOf(JSON.stringify(header))}`, ...itemShapes];
 }
 
+/** Returns the fields of each kind of line, with the version of the format. */
+function shapesInBackup(text: string): string[] {
+  const lines = text.trim().split('\n');
+  return lines.map((line) => {
+    const { kind, version = '', ...fields } = JSON.parse(line);
+    return `${kind} ${version}: ${Object.keys(fields)}`;
+  });
+}
+
 function shapesInFile(path: string): string[] {
   const text = readFileSync(path, 'utf8');
   if (basename(path) === REDIS_DUMP) return shapesInRedis(text);
+  if (basename(path) === BACKUP_FILE) return shapesInBackup(text);
   return text.startsWith(DATA_HEADER) ? shapesInDataFile(text) : ['a file in another format'];
 }
 

@@ -11,7 +11,7 @@ for (const commit of readdirSync(SAMPLES)) {
   const folder = join(SAMPLES, commit);
 
   describe(`the data that ${commit} has stored`, () => {
-    for (const part of partsOf(folder)) {
+    for (const part of partsOf(folder).filter(({ isBackup }) => !isBackup)) {
       for (const check of CHECKS) {
         it(`opens from ${part.name} ${check.when}`, () => checkPart(folder, part, check));
       }

@@ -1,6 +1,7 @@
 /** Unpacks an earlier version of Sluice from Git, so that it can run next to this version. */
-import { execFileSync } from 'node:child_process';
-import { readFileSync, symlinkSync } from 'node:fs';
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { readdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 
 const ROOT = join(import.meta.dirname, '../..');
@@ -24,6 +25,22 @@ export function isCommit(ref: string): boolean {
 export function shortHashOf(ref: string): string {
   const args = ['rev-parse', '--short=9', `${ref}^{commit}`];
   return execFileSync('git', args, { cwd: ROOT, encoding: 'utf8' }).trim();
+}
+
+/**
+ * Returns the contents of the samples that `ref` has written or knows, as `PART/CONTENT`. A sample
+ * is committed after the version that has written it.
+ */
+export function contentsKnownTo(ref: string): Set<string> {
+  const samples = 'test/stored-formats/samples';
+  const isInRef = (commit: string): boolean =>
+    commit === shortHashOf(ref) ||
+    spawnSync('git', ['cat-file', '-e', `${ref}:${samples}/${commit}`], { cwd: ROOT }).status === 0;
+
+  const commits = readdirSync(join(ROOT, samples)).filter(isInRef);
+  assert.ok(commits.length > 0, `${ref} has no sample (add one with write-sample.ts)`);
+  const lists = commits.map((commit) => join(ROOT, samples, commit, 'contents.txt'));
+  return new Set(lists.flatMap((list) => readFileSync(list, 'utf8').trim().split('\n')));
 }
 
 /** Puts the sources of `ref` and their dependencies into `folder`. Returns the command to run. */

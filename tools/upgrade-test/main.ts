@@ -29,7 +29,7 @@ import {
 } from '../../test/support/stored-samples/samples.ts';
 import { MID_MONTH } from '../../test/support/time/endless-window.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
-import { isCommit, unpackVersion } from './earlier-version.ts';
+import { contentsKnownTo, isCommit, unpackVersion } from './earlier-version.ts';
 import type { Program } from './fleet.ts';
 import { callAdmin, FLEET_SIZE, Fleet } from './fleet.ts';
 
@@ -288,8 +288,12 @@ describe(`an upgrade from ${ref} and its rollback`, () => {
   it('keep all that this version has stored, if no instance runs in between', async (t) => {
     const sample = join(folder.path, 'sample');
     await writeSample(sample, FROM_SOURCES);
+    // The earlier version starts on all data, but cannot show the features that it lacks.
+    const known = contentsKnownTo(ref);
     for (const part of partsOf(sample)) {
-      await t.test(part.name, () => checkPart(sample, part, CHECKS[0], earlier));
+      const contents = part.contents.filter(({ name }) => known.has(`${part.name}/${name}`));
+      if (contents.length === 0) continue;
+      await t.test(part.name, () => checkPart(sample, { ...part, contents }, CHECKS[0], earlier));
     }
   });
 });

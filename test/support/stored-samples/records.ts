@@ -127,11 +127,13 @@ async function assertAll(sluice: Client, records: Readonly<Record<string, object
   for (const [path, record] of Object.entries(records)) await sluice.assertShows(path, record);
 }
 
-export const RECORDS: readonly Content[] = [
-  CUSTOMER,
+/** A backup lacks one counter of `CUSTOMER`, whose rate has no calendar. */
+export const RECORDS_IN_BACKUP: readonly Content[] = [
   EXPIRING_CUSTOMER,
   REMOVED_CUSTOMER,
   OVERRIDES,
   BLOCKS,
   EXEMPTION,
 ];
+
+export const RECORDS: readonly Content[] = [CUSTOMER, ...RECORDS_IN_BACKUP];

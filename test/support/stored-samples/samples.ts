@@ -15,13 +15,15 @@ import type { Handler } from '../stand-ins/upstream.ts';
 import { startUpstream } from '../stand-ins/upstream.ts';
 import { eventually } from '../time/eventually.ts';
 import { systemClockWith } from '../time/system-clock-with.ts';
+import { ACCOUNTS } from './accounts.ts';
+import { runOnBackup } from './backup.ts';
 import type { Content } from './content.ts';
 import { Client, NEXT_MONTH, SOON, WRITTEN_AT } from './content.ts';
 import { COUNTERS, PERMIT } from './counters.ts';
-import { CUSTOMERS_ONLY, RECORDS } from './records.ts';
+import { CUSTOMERS_ONLY, RECORDS, RECORDS_IN_BACKUP } from './records.ts';
 import type { Store } from './stores.ts';
 import { inDataOfLeader, inLocalData, inRedis } from './stores.ts';
-import { BUDGET, EMPTIED_REDIS, EVICTED_USAGE, USAGE } from './usage.ts';
+import { ACKNOWLEDGED_USAGE, BUDGET, EMPTIED_REDIS, EVICTED_USAGE, USAGE, USAGE_IN_BACKUP } from './usage.ts';
 
 /** What one instance leaves in one store. */
 export interface Part {
@@ -31,6 +33,8 @@ export interface Part {
   readonly contents: readonly Content[];
   /** Whether the instance is killed, instead of stopping gracefully. */
   readonly crashes?: boolean;
+  /** Whether the sample has a backup of the instance, instead of the data of its store. */
+  readonly isBackup?: boolean;
 }
 
 /** Each part is opened twice. The second time shows that stored data also keeps its end. */
@@ -46,15 +50,18 @@ export const SAMPLES = join(import.meta.dirname, '../../stored-formats/samples')
 /** Each line of this file is `PART/CONTENT`. */
 const CONTENT_LIST = 'contents.txt';
 
-const IN_EVERY_STORE = [...COUNTERS, BUDGET, ...RECORDS];
+const IN_EVERY_STORE = [...COUNTERS, BUDGET, ...RECORDS, ...ACCOUNTS];
+const MARKS = [EVICTED_USAGE, ACKNOWLEDGED_USAGE];
+const IN_BACKUP = [BUDGET, ...RECORDS_IN_BACKUP, ...ACCOUNTS, ...USAGE_IN_BACKUP, ...MARKS];
 
 const PARTS: readonly Part[] = [
   { name: 'redis', createStore: inRedis, contents: [...IN_EVERY_STORE, ...USAGE] },
-  { name: 'redis-after-eviction', createStore: inRedis, contents: [EVICTED_USAGE] },
+  { name: 'redis-after-eviction', createStore: inRedis, contents: MARKS },
   { name: 'redis-after-loss', createStore: inRedis, contents: [EMPTIED_REDIS] },
   { name: 'redis-after-crash', createStore: inRedis, contents: [PERMIT], crashes: true },
   { name: 'data-local', createStore: inLocalData, contents: IN_EVERY_STORE },
   { name: 'data-leaders', createStore: inDataOfLeader, contents: IN_EVERY_STORE },
+  { name: 'backup', createStore: inRedis, contents: IN_BACKUP, isBackup: true },
 ];
 
 /** Writes a sample into a new folder. `program` runs a version of Sluice, by default this one. */
@@ -66,11 +73,14 @@ export async function writeSample(folder: string, program?: readonly string[]): 
     await waitUntilReady(instance);
 
     for (const content of part.contents) await content.write(new Client(instance), store.redis);
+
+    const ofPart = join(folder, part.name);
+    mkdirSync(ofPart, { recursive: true });
+    if (part.isBackup) await runOnBackup(['backup'], ofPart, instance, program);
     if (part.crashes) await instance.kill9();
     else assert.equal(await instance.stop(), 0, instance.stderr());
 
-    mkdirSync(join(folder, part.name), { recursive: true });
-    await store.save(join(folder, part.name));
+    if (!part.isBackup) await store.save(ofPart);
     const lines = part.contents.map(({ name }) => `${part.name}/${name}\n`);
     appendFileSync(join(folder, CONTENT_LIST), lines.join(''));
   }
@@ -99,7 +109,8 @@ export async function checkPart(
 ): Promise<void> {
   await using store = await part.createStore(time);
   await using upstream = await startUpstream(respond);
-  await store.load(join(folder, part.name));
+  const ofPart = join(folder, part.name);
+  if (!part.isBackup) await store.load(ofPart);
 
   const config = configOf(part, store, upstream.url);
   const clock = systemClockWith({ now: () => systemClock.now() + store.offsetMs });
@@ -107,6 +118,7 @@ export async function checkPart(
     ? startProgram(program, config, store)
     : startInProcess(config, clock));
   await waitUntilReady(instance);
+  if (part.isBackup) await runOnBackup(['restore', '--traffic-stopped'], ofPart, instance, program);
 
   for (const content of part.contents) {
     await content[method]?.(new Client(instance)).catch((cause: unknown) => {

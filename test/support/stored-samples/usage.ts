@@ -149,7 +149,48 @@ const DENIALS: Content = {
   },
 };
 
-export const USAGE: readonly Content[] = [MONTHLY_USAGE, CALENDARS, TOKENS, MONEY, DENIALS];
+const CREDIT = { client: 'credited', units: -2, id: 'ticket 7', reason: 'outage, "June"' };
+
+/** Sends the credit, and returns whether it was new. */
+async function credit(sluice: Client): Promise<boolean | undefined> {
+  const result = await sluice.admin<{ adjustments: { isNew: boolean }[] }>(
+    'POST',
+    '/v1/limits/adjusted/usage/adjustments',
+    { adjustments: [{ ...CREDIT, period: '2026-06-25' }] },
+  );
+  return result.adjustments[0]?.isNew;
+}
+
+async function checkCredit(sluice: Client): Promise<void> {
+  assert.equal(await credit(sluice), false);
+  await assertRows(readUsage(sluice, 'adjusted'), [{ units: 1, adjustedUnits: -2 }]);
+}
+
+const ADJUSTMENT: Content = {
+  name: 'adjustment',
+  limits: { adjusted: { key, rate: '5/1mo' } },
+  async write(sluice) {
+    await sluice.admin('PUT', '/v1/customers/credited', {});
+    await sluice.spend('/adjusted', 'credited', 3);
+    await waitForUnits(sluice, 'adjusted', 3);
+    assert.equal(await credit(sluice), true);
+  },
+  async check(sluice) {
+    await checkCredit(sluice);
+    await sluice.assertLeft('/adjusted', 'credited', 4);
+  },
+  checkNextMonth: checkCredit,
+};
+
+/** A backup has no denials. */
+export const USAGE_IN_BACKUP: readonly Content[] = [
+  MONTHLY_USAGE,
+  CALENDARS,
+  TOKENS,
+  MONEY,
+  ADJUSTMENT,
+];
+export const USAGE: readonly Content[] = [...USAGE_IN_BACKUP, DENIALS];
 
 /** Usage that is marked as incomplete, because Redis has lost the keys that match `pattern`. */
 function lostUsage(name: string, pattern: string): Content {
@@ -176,5 +217,20 @@ function lostUsage(name: string, pattern: string): Content {
 
 /** Marks one period of one limit. */
 export const EVICTED_USAGE = lostUsage('evicted-usage', '*:usage:evicted-usage*');
+
+const TO_ACKNOWLEDGE = lostUsage('acknowledged-usage', '*:usage:acknowledged-usage*');
+
+/** A mark of one period that an operator has ended. */
+export const ACKNOWLEDGED_USAGE = withUsage(
+  {
+    ...TO_ACKNOWLEDGE,
+    async write(sluice, redis) {
+      await TO_ACKNOWLEDGE.write(sluice, redis);
+      await sluice.admin('POST', '/v1/limits/acknowledged-usage/usage/acknowledgments', {});
+    },
+  },
+  (sluice) => assertRows(readUsage(sluice, 'acknowledged-usage'), [{ units: 2 }]),
+);
+
 /** Marks a span of time, for all limits. */
 export const EMPTIED_REDIS = lostUsage('emptied-redis', '*');

@@ -1,0 +1,19 @@
+/**
+ * A backup restores into every later version. This test is like `samples.test.ts`, but takes
+ * longer, because a restore waits for the other instances of a fleet.
+ */
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, it } from 'node:test';
+import { CHECKS, checkPart, partsOf, SAMPLES } from '../support/stored-samples/samples.ts';
+
+describe('the backup', { concurrency: true }, () => {
+  for (const commit of readdirSync(SAMPLES)) {
+    const folder = join(SAMPLES, commit);
+    for (const part of partsOf(folder).filter(({ isBackup }) => isBackup)) {
+      for (const check of CHECKS) {
+        it(`of ${commit} restores ${check.when}`, () => checkPart(folder, part, check));
+      }
+    }
+  }
+});
