@@ -1,4 +1,6 @@
 /** `sluice backup`: saves the records, usage and quotas of a running instance to a file. */
+import { randomUUID } from 'node:crypto';
+import { rmSync } from 'node:fs';
 import { open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { codeOf, reasonOf } from '../base/errors.ts';
@@ -38,8 +40,9 @@ export async function backupCommand(file: string, flags: BackupFlags): Promise<n
 /** Writes a temporary file next to `path`, and renames it when it is complete and on the disk. */
 async function replace(path: string, admin: AdminListener): Promise<BackupSummary> {
   const hadRecords = await hasRecords(path);
-  const temporary = `${path}.${process.pid}.tmp`;
+  const temporary = `${path}.${randomUUID()}.tmp`;
   const file = await open(temporary, 'wx+', OWNER_ONLY).catch(cannotWrite(path));
+  removeIfInterrupted(temporary);
   try {
     for await (const piece of streamAdmin(admin, '/v1/backup', SILENCE_MS)) {
       await file.appendFile(piece).catch(cannotWrite(path));
@@ -84,6 +87,15 @@ async function hasRecords(path: string): Promise<boolean> {
     return (await nextKind()) === 'record';
   } finally {
     await file.close();
+  }
+}
+
+function removeIfInterrupted(path: string): void {
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+    process.once(signal, () => {
+      rmSync(path, { force: true });
+      process.kill(process.pid, signal);
+    });
   }
 }
 

@@ -122,7 +122,7 @@ function describe(
   }
   lines.push(
     `repeat the changes made since ${createdAt}: a key that was removed, blocked or rotated ` +
-      'since then may work again',
+      'since then may work again, and a quota that was reset may be used up again',
   );
   return lines.map((line) => `${printable(line)}\n`).join('');
 }

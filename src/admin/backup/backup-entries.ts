@@ -4,7 +4,6 @@ import { Type } from 'typebox';
 import type { RecordVersion } from '../../customers/records/record-format.ts';
 
 const Time = Type.Number({ minimum: 0, description: 'Unix milliseconds.' });
-const Units = Type.Number({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const SignedUnits = Type.Integer({
   minimum: Number.MIN_SAFE_INTEGER,
   maximum: Number.MAX_SAFE_INTEGER,
@@ -25,7 +24,7 @@ const CountedSinceEntry = Type.Object({ kind: Type.Literal('countedSince'), at: 
 const MarkEntry = Type.Object({
   kind: Type.Literal('mark'),
   /** A loss or its acknowledgment, as `usage_watch.lua` names it. */
-  loss: Type.String({ pattern: '^(period |acknowledged |between \\d+ \\d+$)' }),
+  loss: Type.String({ minLength: 1 }),
   noticedAt: Time,
 });
 
@@ -36,7 +35,7 @@ const UsageEntry = Type.Object({
   table: Type.Enum(['units', 'estimates', 'models']),
   /** In the table `units`, this is the ID of a key. `usage_add.lua` describes the other tables. */
   name: Type.String({ pattern: '^(?!process )' }),
-  value: Units,
+  value: Type.Number(),
 });
 
 const AdjustmentEntry = Type.Object({

@@ -15,7 +15,7 @@ import type { RestoreReport } from './restore-report.ts';
 
 const RECORDS_PER_PAGE = 500;
 /** Each ID begins with its kind. Redis keeps its own entries among the IDs, without a colon. */
-const STORED_ID = /^[a-z]+:\S+$/;
+const STORED_ID = /^[a-z]+:[^ ]+$/;
 /** An instance that has started empty expects more records for 5 s after the last one. */
 const LOAD_WAIT_MS = 20_000;
 const POLL_MS = 100;
