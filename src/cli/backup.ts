@@ -92,7 +92,7 @@ async function hasRecords(path: string): Promise<boolean> {
 
 function removeIfInterrupted(path: string): void {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-    process.once(signal, () => {
+    process.prependOnceListener(signal, () => {
       rmSync(path, { force: true });
       process.kill(process.pid, signal);
     });

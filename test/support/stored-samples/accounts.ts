@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import type { Client, Content } from './content.ts';
 
-const TEAM = { label: 'Hooli, Inc.', plan: 'pro', firstDay: 20 };
+const TEAM = { label: 'Hooli, Inc.', plan: 'pro', firstDay: 1 };
 const BY_TEAM = { key: 'customer:team', rate: '1/1mo', plans: { pro: { rate: '5/1mo' } } };
 
-/** The team's month began on June 20, and so it continues in July. */
+/** The team's month began on June 20. It continues in July, although its day has changed. */
 async function checkTeam(sluice: Client): Promise<void> {
   await sluice.assertShows('/v1/teams/hooli', TEAM);
   await sluice.assertLeft('/by-team', 'hooli-key', 2);
@@ -17,15 +17,19 @@ const TEAMS: Content = {
   name: 'teams',
   limits: { 'by-team': BY_TEAM },
   async write(sluice) {
-    await sluice.admin('PUT', '/v1/teams/hooli', { firstDay: TEAM.firstDay });
-    await sluice.admin('PATCH', '/v1/teams/hooli', TEAM);
+    await sluice.admin('PUT', '/v1/teams/hooli', { ...TEAM, firstDay: 20 });
     await sluice.admin('PUT', '/v1/customers/hooli-key', { team: 'hooli' });
     await sluice.spend('/by-team', 'hooli-key', 3);
+    await sluice.admin('PATCH', '/v1/teams/hooli', { firstDay: TEAM.firstDay });
 
     await sluice.admin('PUT', '/v1/customers/debtor-key', { team: 'debtor' });
     await sluice.admin('PUT', '/v1/blocked/customer:team=debtor', { reason: 'unpaid' });
 
+    // The record of a removed team with usage keeps its billing day.
     await sluice.admin('PUT', '/v1/teams/closed', { firstDay: 5 });
+    await sluice.admin('PUT', '/v1/customers/closed-key', { team: 'closed' });
+    await sluice.spend('/by-team', 'closed-key', 1);
+    await sluice.admin('DELETE', '/v1/customers/closed-key');
     await sluice.admin('DELETE', '/v1/teams/closed');
   },
   check: checkTeam,

@@ -23,7 +23,14 @@ import { COUNTERS, PERMIT } from './counters.ts';
 import { CUSTOMERS_ONLY, RECORDS, RECORDS_IN_BACKUP } from './records.ts';
 import type { Store } from './stores.ts';
 import { inDataOfLeader, inLocalData, inRedis } from './stores.ts';
-import { ACKNOWLEDGED_USAGE, BUDGET, EMPTIED_REDIS, EVICTED_USAGE, USAGE, USAGE_IN_BACKUP } from './usage.ts';
+import {
+  ACKNOWLEDGED_USAGE,
+  BUDGET,
+  EMPTIED_REDIS,
+  EVICTED_USAGE,
+  USAGE,
+  USAGE_IN_BACKUP,
+} from './usage.ts';
 
 /** What one instance leaves in one store. */
 export interface Part {
