@@ -85,10 +85,7 @@ describe('the scopes of admin tokens', () => {
       for (const name of [...ADMIN_SCOPES, 'plain']) {
         const where = `${method} ${path} with ${name}`;
         const { status } = await call(app, name, method, path);
-        // OpenAPI lists the alternatives, but this operation needs the scope `block` in addition.
-        const lacksBlock =
-          name === 'customers' && method === 'DELETE' && path.endsWith('/rotation');
-        assert.equal(status === 403, !enough.includes(name) || lacksBlock, `${where}: ${status}`);
+        assert.equal(status === 403, !enough.includes(name), `${where}: ${status}`);
 
         const isDocumented =
           documented.length === 0 || ['all', 'plain', ...documented].includes(name);

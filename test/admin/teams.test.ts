@@ -165,11 +165,15 @@ describe('the billing day of a team', () => {
     await shop.ok('PUT', ACME, { firstDay: 5, label: 'ACME' });
     assert.equal(await shop.useUp('a'), 2);
 
-    await shop.ok('DELETE', ACME);
+    const removed = await shop.ok('DELETE', ACME);
+    assert.deepEqual(removed['firstMonths'], [
+      { limit: 'monthly', from: '2090-02-05T00:00:00.000Z', to: '2090-03-01T00:00:00.000Z' },
+    ]);
     assert.deepEqual(await shop.ok('GET', '/v1/teams'), { clients: [] });
     assert.equal((await shop.admin('GET', ACME)).status, 404);
-    const { before, after } = await shop.ok('PATCH', ACME, { label: 'New' });
+    const { before, after, firstMonths } = await shop.ok('PATCH', ACME, { label: 'New' });
     assert.deepEqual([before, after], [undefined, { label: 'New' }]);
+    assert.deepEqual(firstMonths, removed['firstMonths']);
     assert.deepEqual(await renewals(shop, '2090-01-06'), ['02-05', '03-01']);
   });
 
