@@ -1,7 +1,10 @@
 /** Finds the customer that the keys of a call name, for the decision of `take` and `reserve`. */
 import type { Config } from '../config/config.ts';
+import { blockId } from '../customers/client-id.ts';
 import { clientsIn } from '../customers/key-owners.ts';
 import type { Records } from '../customers/records/records.ts';
+import { isRetired, successorsOf } from '../customers/rotations.ts';
+import { teamIdOf } from '../customers/team-blocks.ts';
 import { remembered } from '../request/remembered.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { Decision } from './types/index.d.ts';
@@ -12,8 +15,21 @@ export type CustomerFields = Pick<Decision, 'customerId' | 'customerTeam' | 'cus
 /** Returns the fields of the first registered customer that one of the keys names, if any. */
 export type CustomerFinder = (keys: KeyTexts) => CustomerFields | undefined;
 
-/** Prepares the search for the keys of these limits. */
-export function customerFinder(limits: Config['limits'], records: Records): CustomerFinder {
+/**
+ * Prepares the search for the keys of the limits. A revoked key names no customer, because an
+ * application may take these fields as proof that the key is valid.
+ */
+export function customerFinder({ limits, block }: Config, records: Records): CustomerFinder {
+  const blockedInFile = new Set(block.map(blockId));
+  const isBlocked = (client: string | undefined): boolean =>
+    client !== undefined &&
+    (blockedInFile.has(client) || records.ofClient('block', client) !== undefined);
+  const isRevoked = (client: string): boolean =>
+    isRetired(client, records) ||
+    [client, ...successorsOf(client, records)].some(
+      (each) => isBlocked(each) || isBlocked(teamIdOf(each, records)),
+    );
+
   const clientsByLimit = new Map(
     Array.from(limits, ([name, { key }]) => [name, remembered((text) => clientsIn(text, key))]),
   );
@@ -24,7 +40,7 @@ export function customerFinder(limits: Config['limits'], records: Records): Cust
     for (const [limit, key] of keys) {
       for (const customerId of clientsByLimit.get(limit)?.(key) ?? []) {
         const customer = records.ofClient('customer', customerId);
-        if (customer === undefined) continue;
+        if (customer === undefined || isRevoked(customerId)) continue;
 
         const { team, plan } = records.withTeamPlan(customer);
         return {

@@ -124,6 +124,35 @@ describe('take', () => {
     await limiter.close();
   });
 
+  it('names no customer for a revoked key', async () => {
+    await using redis = await startRedis();
+    await using gateway = await startInProcess({
+      redis: { url: redis.url, timeout: PATIENCE },
+      customers: 'header:x-api-key',
+      block: ['header:x-api-key=in-file'],
+      limits: { api: { key: 'header:x-api-key', rate: '5/1m' } },
+      routes: [{ respond: {}, limits: ['api'] }],
+    });
+    const change = async (method: string, path: string, value: object): Promise<void> => {
+      const headers = { 'content-type': 'application/json' };
+      const body = JSON.stringify(value);
+      const response = await fetch(`${gateway.adminUrl}/v1/${path}`, { method, headers, body });
+      assert.equal(response.status, 200, await response.text());
+    };
+    const keys = ['in-file', 'blocked', 'debtor', 'leaked', 'in-grace'];
+    for (const key of keys) await change('PUT', `customers/${key}`, { team: key });
+    await change('PUT', 'blocked/header:x-api-key=blocked', {});
+    await change('PUT', 'blocked/customer:team=debtor', {});
+    await change('POST', 'customers/leaked/rotate', { key: 'new-1', grace: '0s' });
+    await change('POST', 'customers/in-grace/rotate', { key: 'new-2', grace: '1h' });
+
+    const limiter = createLimiter(gateway.configFile);
+    const teams: string[] = [];
+    for (const key of [...keys, 'new-1']) teams.push((await limiter.take(key)).customerTeam ?? '');
+    await limiter.close();
+    assert.deepEqual(teams, ['', '', '', '', 'in-grace', 'leaked']);
+  });
+
   it('charges all limits or none', async () => {
     const limiter = createLimiter({
       limits: { small: { rate: '1/1m' }, large: { rate: '10/1m' } },

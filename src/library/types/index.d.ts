@@ -313,7 +313,7 @@ export interface Decision {
   readonly denied: readonly string[];
   /**
    * The ID of the customer whose key the call names, as the admin API lists it. It is absent if the
-   * key is not registered or has expired. The ID changes when the key is rotated.
+   * key is unregistered, expired, blocked, or past the grace period of a rotation.
    */
   readonly customerId?: string;
   /** The team of that customer, if it has one. */
