@@ -248,7 +248,7 @@ function refuseOtherSuccessor(rotation: Rotation | undefined, newKey: string): v
 }
 
 /**
- * A key with a history may have leaked, or may belong to somebody else.
+ * A key with a history may have leaked, or may belong to another customer.
  * @throws ProblemError 409 if any record says that the key is not new
  */
 function refuseUsedKey(client: string, deps: AdminDeps): void {
