@@ -77,7 +77,7 @@ export async function listUsageCommand(
   if (span === undefined) return 0;
   printError(
     `the period is incomplete: usage may be missing ${span} (add what is missing with ` +
-      'sluice usage adjust, and then run sluice usage acknowledge with the same --limit and --period)',
+      'sluice usage adjust, and then run sluice usage acknowledge for this limit and period)',
   );
   return 1;
 }

@@ -61,7 +61,7 @@ export class UsageCorrections {
     this.#losses = losses;
   }
 
-  /** Stores adjustments as {@link AdjustmentLedger.add} does, and lets a loss mark their periods. */
+  /** Stores adjustments as {@link AdjustmentLedger.add} does. A loss marks their periods. */
   async add(adjustments: readonly Adjustment[]): Promise<LedgerResult[]> {
     await this.#usage.completeness();
     const results = await this.#usage.ledger.add(adjustments);
@@ -99,7 +99,7 @@ export class UsageCorrections {
     await runner.run(this.#announceScript, [keys.resetLog, keys.resetTimes], [counter, at]);
   }
 
-  /** Waits until a replica has a stored adjustment and all earlier writes, if Redis has replicas. */
+  /** Waits until a replica has a stored adjustment and all earlier writes, if there is one. */
   async waitForCopy({ period }: Adjustment): Promise<void> {
     const { runner, clock, keys } = this.#options;
     const score = totalNamed(period).end + USAGE_LIFETIME_MS;

@@ -8,7 +8,6 @@ import OpenAI from 'openai';
 import { systemClock } from '../../../src/base/clock.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
-import { commandsIn } from '../../support/docs/commands.ts';
 import {
   configOf,
   GUIDES,
@@ -18,13 +17,15 @@ import {
   readStepsFrom,
   redisAt,
 } from '../../support/docs/guide.ts';
-import { readPage, readRecipe } from '../../support/docs/markdown.ts';
+import { readPage, readRecipe, readSections } from '../../support/docs/markdown.ts';
 import { startShell } from '../../support/docs/shell.ts';
 import { LLM_FORMATS, totalOf } from '../../support/inputs/llm-formats.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { requireServer } from '../../support/servers/servers.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
+import { MID_MONTH } from '../../support/time/endless-window.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { systemClockWith } from '../../support/time/system-clock-with.ts';
 
@@ -97,12 +98,44 @@ async function usageOf(app: RunningApp, limit: string, query = ''): Promise<read
 function assertShown(output: string): void {
   const normalized = (text: string): string =>
     text.replaceAll('\r', '').replaceAll(/\d{4}-\d\d-\d\d(T[\d:.]+Z)?/g, 'DATE');
+  assert.notEqual(output.trim(), '');
   assert.ok(normalized(readPage(GUIDE).text).includes(`\n${normalized(output).trim()}\n`), output);
 }
 
-async function exportOf(app: RunningApp, limit: string): Promise<string> {
-  const path = `/v1/limits/${limit}/usage`;
-  return (await request({ port: app.adminPort, path, headers: { Accept: 'text/csv' } })).text();
+/** Types the commands of the guide into one terminal, and compares their output with the page. */
+function startReader(app: RunningApp) {
+  requireServer('jq');
+  const shell = startShell();
+  // This day differs from the limit's, and no month ends during a test.
+  const day = String(MID_MONTH.firstDay + 1);
+  return {
+    async type(title: string): Promise<void> {
+      const { blocks = [] } = readSections(GUIDE).find((each) => each.title === title) ?? {};
+      const lines = blocks.flatMap(({ text }) => text.replaceAll('\\\n', '').split('\n'));
+      const commands = lines.flatMap((line) => /^\$ (.*)/.exec(line)?.[1] ?? []);
+      assert.ok(commands.length > 0, title);
+
+      for (const command of commands) {
+        const typed = command
+          .replace(':9088/', `:${app.adminPort}/`)
+          .replace(':8080/', `:${app.port}/`)
+          .replace('--first-day 17', `--first-day ${day}`)
+          .replace(/\bsluice [^>]+/, `$& --admin 127.0.0.1:${app.adminPort} `);
+        const limit = /^sluice usage .*--limit (\w+)/.exec(command)?.[1];
+        if (limit !== undefined) {
+          await eventually(
+            'the usage is listed',
+            async () => (await usageOf(app, limit)).length > 0,
+          );
+        }
+
+        const output = await shell.run(`{ ${typed}; } 2>&1`);
+        if (command.includes('/dev/null')) assert.equal(output.trim(), '');
+        else assertShown(output.replace(`-> ${day}`, '-> 17').replace(`day ${day}`, 'day 17'));
+      }
+    },
+    [Symbol.dispose]: () => shell[Symbol.dispose](),
+  };
 }
 
 for (const { title, text } of readSteps(GUIDE)) {
@@ -218,29 +251,27 @@ for (const { title, text } of readStepsFrom('Set a monthly quota', GUIDE)) {
 }
 
 describe('the usage of a team', () => {
-  const [{ text } = assert.fail()] = readStepsFrom('Set a monthly quota', GUIDE);
-
-  it('appears as in the guide, and moves to the last period when the month ends', async () => {
-    await using shop = await startShop(text);
+  it('appears as in the guide, and moves to the last period when its month ends', async () => {
+    // Step 3 shows the response of /usage before the limit on tokens exists.
+    const file = readFinalFile(GUIDE).replace('usage: [monthly, tokens]', 'usage: [monthly]');
+    await using shop = await startShop(file, ({ headers }, response) => {
+      const tokens = { input: 20, cached: 0, output: 1 };
+      response.setHeader('content-type', 'application/json');
+      response.setHeader('x-seen-team', String(headers['x-customer-team']));
+      response.end(JSON.stringify(LLM_FORMATS.chat.response('Hello', tokens)));
+    });
     const { app } = shop;
-    using shell = startShell();
-    const type = async (title: string): Promise<void> => {
-      for (const command of commandsIn('console', readRecipe(title, GUIDE, 'console'))) {
-        const output = await shell.run(
-          command.replace(':9088/', `:${app.adminPort}/`).replace(':8080/', `:${app.port}/`),
-        );
-        if (!command.includes('-o /dev/null')) assertShown(output);
-      }
-    };
-    await type('1. Accept only your API keys');
-    await type('2. Sell plans');
-    await type('3. Set a monthly quota');
+    using reader = startReader(app);
+    for (const { title } of readSections(GUIDE)) if (/^\d\. /.test(title)) await reader.type(title);
 
     const quota = await call(app, 'ghi', '/usage');
-    await eventually('the usage is listed', async () => (await usageOf(app, 'monthly')).length > 0);
-    assertShown(await exportOf(app, 'monthly'));
+    assert.match(quota.text(), /"remaining":879999,/);
+    assert.equal((await call(app, 'jkl')).header('x-seen-team'), 'globex');
+    await reader.type('End a subscription');
+    assert.deepEqual(await statusesOf(app, 'ghi', 'jkl'), [403, 403]);
 
     const { limits } = quota.json() as { limits: [{ resetsAt: string }] };
+    assert.equal(new Date(limits[0].resetsAt).getUTCDate(), MID_MONTH.firstDay + 1);
     const offsetMs = Date.parse(limits[0].resetsAt) - systemClock.now();
     const clock = systemClockWith({
       now: () => systemClock.now() + offsetMs,
@@ -248,7 +279,7 @@ describe('the usage of a team', () => {
     await app.stop();
     await using nextMonth = await startInProcess(shop.config, clock);
     assert.deepEqual(await usageOf(nextMonth, 'monthly'), []);
-    assert.equal((await usageOf(nextMonth, 'monthly', '?period=last'))[0]?.units, 1);
+    assert.equal((await usageOf(nextMonth, 'monthly', '?period=last'))[0]?.units, 120_002);
   });
 });
 
