@@ -38,7 +38,7 @@ function scopesFor(method: string, path: string): readonly AdminScope[] {
   if (path === '/v1/backup') return [];
 
   const scopes: AdminScope[] = [];
-  const isQuery = ['/v1/explain', '/v1/search', '/v1/customers/search'].includes(path);
+  const isQuery = path === '/v1/explain' || path.endsWith('/search');
   if (['GET', 'HEAD'].includes(method) || isQuery) scopes.push('read');
   if (path.startsWith('/v1/customers') || path.startsWith('/v1/teams')) scopes.push('customers');
   if (path.startsWith('/v1/blocked') || path.endsWith('/ban')) scopes.push('block');
