@@ -92,7 +92,8 @@ async function checkQuotaAndInvoice(config: object): Promise<void> {
     [row?.adjustedUnits, row?.percentUsed, row?.incompleteSince],
     [3, 100, undefined],
   );
-  assert.ok(logLines(a).some(({ msg, id }) => msg === 'usage adjusted' && id === 'ticket-7'));
+  const line = logLines(a).find(({ msg, id }) => msg === 'usage adjusted' && id === 'ticket-7');
+  assert.deepEqual([line?.['client'], line?.['units'], line?.['reason']], [row?.key, -3, 'outage']);
 }
 
 describe('sluice usage adjust', () => {

@@ -135,9 +135,10 @@ export class AdjustmentBatch {
     for await (const page of yieldingPages(this.#deps.clock, stored, ENTRIES_PER_ITERATION)) {
       for (const { adjustment, isNew, isPending } of page) {
         // A repeat is logged, too, because the reply to the first attempt may have been lost.
-        const { at: _, ...fields } = adjustment;
+        // The logger redacts a field named `key`, but this key contains no credential.
+        const { at: _, key: client, ...fields } = adjustment;
         const event = isNew ? 'usage adjusted' : 'usage adjustment repeated';
-        this.#deps.logger.info({ by, limit: this.#limit.name, ...fields }, event);
+        this.#deps.logger.info({ by, limit: this.#limit.name, client, ...fields }, event);
         if (isPending) pending.push({ adjustment, check: this.#quotaCheckOf(adjustment) });
       }
     }
