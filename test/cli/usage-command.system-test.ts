@@ -124,20 +124,33 @@ describe('sluice usage adjust', () => {
     assert.equal(await useUp(app), 4);
   });
 
-  it('keeps a credit in the quota when Redis loses the counter', async () => {
+  it('does not restore the count from before a credit when Redis loses the counter', async () => {
     await using redis = await startRedis();
     await using app = await startInProcess(configOf({ url: redis.url }));
     await register(app, KEY, { label: 'ACME', team: 'acme' });
     assert.equal(await useUp(app), 10);
     await listWith(app, 10);
     assert.equal((await adjust(app, -4, 'credit')).status, 200);
-    await eventually('the cached denial has ended', async () => (await call(app)) === 204);
+    await register(app, 'witness', { team: 'witness' });
+    await call(app, 'witness');
 
-    await redis.cli('FLUSHALL');
-    await eventually('the counter is restored with the credit', async () => {
-      const reply = await request({ port: app.adminPort, path: '/v1/limits/monthly/keys/acme' });
-      return reply.text().includes('"remaining":3');
+    // The instance learns of the credit from a heartbeat, which also renews its registration.
+    const registrations = new Set<string>();
+    await eventually('a whole heartbeat has passed', async () => {
+      registrations.add(
+        await redis.cli('ZRANGE', 'sluice:{fleet}:processes', '0', '-1', 'WITHSCORES'),
+      );
+      return registrations.size > 2;
     });
+    await redis.cli('FLUSHALL');
+
+    const remainingOf = async (team: string): Promise<number> => {
+      const reply = await request({ port: app.adminPort, path: `/v1/limits/monthly/keys/${team}` });
+      return Number(/"remaining":(\d+)/.exec(reply.text())?.[1]);
+    };
+    // The fullest counters are restored first.
+    await eventually('the counters are restored', async () => (await remainingOf('witness')) === 9);
+    assert.ok((await remainingOf('acme')) >= 4);
   });
 
   it('checks a whole file before it stores a row, and can be repeated', async () => {
