@@ -76,8 +76,9 @@ describe('the scopes of admin tokens', () => {
         documented: security.flatMap((alternative) => Object.values(alternative).flat()),
       })),
     );
+    // A backup has no HEAD, because it would read all data without effect.
     const heads = operations
-      .filter(({ method }) => method === 'GET')
+      .filter(({ method, path }) => method === 'GET' && path !== '/v1/backup')
       .map((operation) => ({ ...operation, method: 'HEAD' }));
 
     for (const { method, path, documented } of [...operations, ...heads]) {
