@@ -207,7 +207,7 @@ describe('a restore', { concurrency: true }, () => {
     for (const key of 'abcd') await target.sluice.assertLeft('/', key, 2);
   });
 
-  it('keeps the units above a lowered limit', async () => {
+  it('keeps the units above a lowered limit, also through a restart', async () => {
     await using source = await start();
     await register(source, 'acme');
     const override = '/v1/limits/monthly/overrides/acme';
@@ -215,8 +215,13 @@ describe('a restore', { concurrency: true }, () => {
     await source.sluice.spend('/', 'acme', 7);
     await source.sluice.admin('DELETE', override);
 
-    await using target = await start();
-    await restore(target, await backUp(source));
+    const admin = { listen: `127.0.0.1:${await freePort()}` };
+    const sameFiles = { admin, data: temporaryFolder('data') };
+    {
+      await using stopping = await start(sameFiles);
+      await restore(stopping, await backUp(source));
+    }
+    await using target = await start(sameFiles);
     await target.sluice.admin('PUT', override, { rate: '9/1mo' });
     await target.sluice.assertLeft('/', 'acme', 2);
   });

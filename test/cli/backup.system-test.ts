@@ -7,22 +7,23 @@ import { it } from 'node:test';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import type { CommandResult } from '../support/instances/gateway-process.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { Client } from '../support/stored-samples/content.ts';
 import { MID_MONTH } from '../support/time/endless-window.ts';
+import { eventually } from '../support/time/eventually.ts';
 
 const API_KEY = 'a-secret-key';
 
+const SHOP = {
+  customers: 'header:x-api-key',
+  limits: { monthly: { key: 'header:x-api-key', rate: '3/1mo', calendar: MID_MONTH } },
+  routes: [{ respond: { body: 'ok' }, requireCustomer: true, limits: ['monthly'] }],
+};
+
 function start(more: object = {}): Promise<RunningApp> {
-  return startInProcess({
-    data: temporaryFolder('data'),
-    customers: 'header:x-api-key',
-    limits: { monthly: { key: 'header:x-api-key', rate: '3/1mo', calendar: MID_MONTH } },
-    routes: [{ respond: { body: 'ok' }, requireCustomer: true, limits: ['monthly'] }],
-    ...more,
-  });
+  return startInProcess({ ...SHOP, data: temporaryFolder('data'), ...more });
 }
 
 function run(
@@ -119,6 +120,18 @@ it('says what the target cannot hold', async () => {
   assert.match(stdout, /^restored 1 record from/);
   assert.match(stdout, /^not restored: 1 usage count, because an instance without Redis/m);
   assert.match(stdout, /^not restored: 1 quota, because .* no limit monthly with the same/m);
+});
+
+it('restores into an instance with workers', async () => {
+  const file = await writeBackup();
+  const config = { ...SHOP, data: temporaryFolder('data'), workers: 2 };
+  await using target = await startAsChildProcess({ config });
+
+  assert.equal((await run('restore', file, target)).code, 0);
+
+  const sluice = new Client(target);
+  await sluice.assertShows(`/v1/limits/monthly/keys/${API_KEY}`, { counters: [{ remaining: 2 }] });
+  await eventually('the key is throttled', async () => (await sluice.send('/', API_KEY)) === 429);
 });
 
 it('needs the scope all', async () => {
