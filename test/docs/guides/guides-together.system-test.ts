@@ -41,7 +41,7 @@ const DAY_MS = 24 * HOUR_MS;
 
 /** The quotas of the guides' plans, by limit. */
 const FREE = { 'per-key': 60, 'per-address': 300, monthly: 1_000 };
-const PRO = { 'per-key': 5_000, 'per-address': 1_000, monthly: 100_000 };
+const PRO = { 'per-key': 5_000, 'per-address': 1_000, monthly: 1_000_000 };
 const OVERRIDE_PATH = '/v1/limits/per-key/overrides/abc';
 
 /** The settings that a reader merges. */

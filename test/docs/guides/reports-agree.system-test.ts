@@ -165,7 +165,7 @@ it('an operator who sells an API sees what a paying team sees', async () => {
 
   const team = { key: 'acme', plan: 'plan pro' };
   const monthly = quotaInHeaders(reply, 'monthly');
-  assert.deepEqual(monthly, { limit: 100_000, remaining: 99_980 });
+  assert.deepEqual(monthly, { limit: 1_000_000, remaining: 999_980 });
   await assertLookedUp(app, 'monthly', [team.key], monthly);
   await assertBilled(app, 'monthly', { ...team, label: 'acme' }, monthly);
 

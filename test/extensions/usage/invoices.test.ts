@@ -201,7 +201,7 @@ describe('a budget in money', () => {
       csv.text(),
       /,estimatedRequests,amount,estimatedAmount,currency,model,incompleteUntil,adjustedUnits\r\n/,
     );
-    assert.match(csv.text(), /,"0\.003000","0\.000000","USD","'=own b",""\r\n/);
+    assert.match(csv.text(), /,"0\.003000","0\.000000","USD","'=own b","","0"\r\n/);
   });
 });
 

@@ -145,7 +145,7 @@ describe('GET /v1/limits/{limit}/usage', () => {
     );
     for (const [i, cell] of [...texts.map((text) => `'${text}`), "a;'=1", 'gpt-4'].entries()) {
       assert.ok(lines[i]?.startsWith(`"'=${i}","","7",`), lines[i]);
-      assert.ok(lines[i]?.endsWith(`,"5","2","${cell}",""`), lines[i]);
+      assert.ok(lines[i]?.endsWith(`,"5","2","${cell}","","0"`), lines[i]);
     }
 
     assert.partialDeepStrictEqual((await shop.list('by=model')).usage[0], rows[0]);
