@@ -27,16 +27,9 @@ interface CustomerHeader {
 
 /** Reports placeholders that can never have a value, and headers that have another purpose. */
 export function checkCustomerHeaders(context: ValidationContext): void {
-  const routes = writtenRoutes(context.file);
-  const headersIn = (block: 'requestHeaders' | 'responseHeaders'): CustomerHeader[] =>
-    routes.flatMap(({ route, path }) => customerHeadersOf(route[block], `${path}/${block}`));
-
-  for (const { placeholders, path } of headersIn('responseHeaders')) {
-    const message = `{${placeholders[0]}} has no value in responseHeaders`;
-    reporter(context, 'idle-placeholder').atValue(path, message, 'move it to requestHeaders');
-  }
-
-  const headers = headersIn('requestHeaders');
+  const headers = writtenRoutes(context.file).flatMap(({ route, path }) =>
+    customerHeadersOf(route.requestHeaders, `${path}/requestHeaders`),
+  );
   if (headers.length === 0) return;
 
   checkValues(headers, context);
