@@ -297,3 +297,27 @@ test('forward auth returns three headers, and refuses what a proxy would not rep
     assert.deepEqual(await check('/no-route', { [name]: 'forged' }), [400, ...none], name);
   }
 });
+
+test('forward auth accepts the spelling that the configuration itself reads', async () => {
+  await using app = await startInProcessWithForwardAuth({
+    customers: 'header:x_customer_id',
+    routes: [{ respond: {}, limits: ['quota'] }],
+    limits: { quota: { key: 'header:x_customer_team|ip', rate: '1000/1h' } },
+  });
+  const statuses: number[] = [];
+  for (const name of ['X_Customer_Id', 'X_Customer_Team', 'X_Customer_Plan']) {
+    const original = { 'X-Original-Method': 'GET', 'X-Original-URL': 'http://a/' };
+    const headers = { [name]: '7', ...original, 'X-Forwarded-For': '203.0.113.7' };
+    statuses.push(
+      (await request({ port: app.forwardAuthPort, path: '/v1/check', headers })).status,
+    );
+  }
+  assert.deepEqual(statuses, [200, 200, 400]);
+});
+
+test('a URI template in responseHeaders keeps its variables', async () => {
+  const template = '"/customers/{customerId}"; rel="item"';
+  const responseHeaders = { set: { 'Link-Template': template } };
+  await using app = await startInProcess({ routes: [{ respond: {}, responseHeaders }] });
+  assert.equal((await request({ port: app.port })).header('link-template'), template);
+});

@@ -18,27 +18,31 @@ export function customerFields(caller: Caller): string[] {
   return [...id, ...team, ...plan];
 }
 
-/** Returns the names of the headers from which the application may take the customer. */
-export function trustedHeadersOf({ customers, customerHeaders }: Config): readonly string[] {
-  return customers === undefined ? [] : [...new Set([...RETURNED_NAMES, ...customerHeaders])];
-}
+/** Returns the reason for a 400 if one of a client's flat fields could forge the customer. */
+export type ForgeryCheck = (fields: readonly string[]) => string | undefined;
 
 /**
- * Returns the reason for a 400 if the application could read a field of the client as one of the
- * `trusted` headers, and the proxy would not replace that field. Examples are X_Customer_Team, and
- * a header of another name that `requestHeaders` fills.
+ * Prepares the search for a field that the application could read as a customer header, and that
+ * the proxy would not replace. Examples are X_Customer_Team, and a header of another name that
+ * `requestHeaders` fills. Without customers, there is nothing to check.
  */
-export function forgeryProblem(
-  fields: readonly string[],
-  trusted: readonly string[],
-): string | undefined {
-  if (trusted.length === 0) return undefined;
+export function forgeryCheckOf(config: Config): ForgeryCheck | undefined {
+  const { customers, customerHeaders, limits } = config;
+  if (customers === undefined) return undefined;
 
-  for (let i = 0; i < fields.length; i += 2) {
-    const field = nameAt(fields, i);
-    if (!trusted.some((name) => isReadAs(field, name))) continue;
-    if (RETURNED_NAMES.includes(field.toLowerCase())) continue;
-    return `The header ${field} could be mistaken for a header that names the customer. Remove it.`;
-  }
-  return undefined;
+  const trusted = [...new Set([...RETURNED_NAMES, ...customerHeaders])];
+  // With `key: header:x_customer_id`, every honest client sends that spelling.
+  const sources = [...customers, ...limits.values().flatMap(({ key }) => key.flat())];
+  const expected = sources.flatMap((source) => (source.kind === 'header' ? source.name : []));
+  const accepted = new Set([...RETURNED_NAMES, ...expected]);
+
+  return (fields) => {
+    for (let i = 0; i < fields.length; i += 2) {
+      const field = nameAt(fields, i);
+      if (!trusted.some((name) => isReadAs(field, name))) continue;
+      if (accepted.has(field.toLowerCase())) continue;
+      return `The header ${field} could be mistaken for a customer header. Remove it.`;
+    }
+    return undefined;
+  };
 }
