@@ -1,16 +1,23 @@
-/** Finds the customer that the keys of a call name, for the decision of `take` and `reserve`. */
+/** Describes a customer for the application, and finds the customer that a call's keys name. */
 import type { Config } from '../config/config.ts';
 import { blockId } from '../customers/client-id.ts';
 import { clientsIn } from '../customers/key-owners.ts';
+import type { Customer } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import { isRetired, successorsOf } from '../customers/rotations.ts';
 import { teamIdOf } from '../customers/team-blocks.ts';
 import { remembered } from '../request/remembered.ts';
 import type { KeyTexts } from './key-texts.ts';
-import type { Decision } from './types/index.d.ts';
+import type { CustomerFields } from './types/index.d.ts';
 
-/** The fields of a decision that describe a customer. A field without a value is absent. */
-export type CustomerFields = Pick<Decision, 'customerId' | 'customerTeam' | 'customerPlan'>;
+/** Describes a customer whose record already has the plan that it inherits from its team. */
+export function customerFields(customerId: string, { team, plan }: Customer): CustomerFields {
+  return {
+    customerId,
+    ...(team !== undefined && { customerTeam: team }),
+    ...(plan !== undefined && { customerPlan: plan }),
+  };
+}
 
 /** Returns the fields of the first registered customer that one of the keys names, if any. */
 export type CustomerFinder = (keys: KeyTexts) => CustomerFields | undefined;
@@ -41,13 +48,7 @@ export function customerFinder({ limits, block }: Config, records: Records): Cus
       for (const customerId of clientsByLimit.get(limit)?.(key) ?? []) {
         const customer = records.ofClient('customer', customerId);
         if (customer === undefined || isRevoked(customerId)) continue;
-
-        const { team, plan } = records.withTeamPlan(customer);
-        return {
-          customerId,
-          ...(team !== undefined && { customerTeam: team }),
-          ...(plan !== undefined && { customerPlan: plan }),
-        };
+        return customerFields(customerId, records.withTeamPlan(customer));
       }
     }
     return undefined;

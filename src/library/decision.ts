@@ -1,7 +1,6 @@
 /** Turns an evaluation into the decision that `take` and `reserve` return. */
 import type { Evaluation } from '../limiter/evaluation.ts';
-import type { CustomerFields } from './customer-fields.ts';
-import type { Decision } from './types/index.d.ts';
+import type { CustomerFields, Decision } from './types/index.d.ts';
 
 /** The wait after a denial without a counter, such as the denial of a blocked key. */
 const DEFAULT_RETRY_MS = 60_000;

@@ -42,6 +42,7 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
     trustedProxies: new TrustedProxies(addressFiles.proxies, config.clientIpHeader),
     untrustedProxies: new UntrustedProxies(systemClock, logger),
     checked: new WeakMap(),
+    customers: new WeakMap(),
     abandoned: new AbandonedRequests(errors),
   };
 
@@ -58,5 +59,6 @@ export function createLimiter(options: LimiterOptions | string): Limiter {
     fastify: fastifyAdapter(context),
     hono: honoAdapter(context),
     fetch: fetchAdapter(context),
+    customerOf: (request) => context.customers.get(request),
   };
 }

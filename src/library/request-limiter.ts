@@ -36,11 +36,12 @@ import {
   checkedPriority,
   checkOptionNames,
 } from './call-options.ts';
+import { customerFields } from './customer-fields.ts';
 import type { KeyLimiter } from './engine.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { LibraryConfig } from './options.ts';
 import { NO_ADDRESS } from './peer-address.ts';
-import type { AdapterOptions, Denial } from './types/index.d.ts';
+import type { AdapterOptions, CustomerFields, Denial } from './types/index.d.ts';
 
 /** What all adapters of one limiter share. */
 export interface AdapterContext {
@@ -52,6 +53,8 @@ export interface AdapterContext {
   readonly untrustedProxies: UntrustedProxies;
   /** The limits and keys that each request has passed, because middleware can be mounted twice. */
   readonly checked: WeakMap<object, Set<string>>;
+  /** The registered customer of each allowed request that has one. */
+  readonly customers: WeakMap<object, CustomerFields>;
   readonly abandoned: AbandonedRequests;
 }
 
@@ -271,7 +274,7 @@ export class RequestLimiter<R extends object> {
 
     const { mayMissStatus } = exchange;
     const given = { keys, planName, mayMissStatus, keepsCookies: true };
-    return this.#decideOrWait(normalized, limits, given, exchange);
+    return this.#decideOrWait(request, normalized, limits, given, exchange);
   }
 
   /**
@@ -289,21 +292,29 @@ export class RequestLimiter<R extends object> {
     return true;
   }
 
+  /** Asks the limits, and remembers the customer of an allowed request for its handler. */
   async #decideOrWait(
-    request: LimitedRequest,
+    request: R,
+    normalized: LimitedRequest,
     limits: readonly string[],
     given: GivenSender,
     exchange: AdaptedExchange,
   ): Promise<RequestDecision | undefined> {
     let signal: AbortSignal | undefined;
-    const decision = await this.#context.limiter.decide(request, limits, given, {
+    const { decision, caller } = await this.#context.limiter.decide(normalized, limits, given, {
       priority: this.#options.priority,
       departure() {
         signal = exchange.departure();
         return signal;
       },
     });
-    return decision.kind === 'stop' && signal?.aborted ? undefined : decision;
+    if (decision.kind === 'stop') return signal?.aborted ? undefined : decision;
+
+    const { customerId, customer } = caller;
+    if (customerId !== undefined && customer !== undefined) {
+      this.#context.customers.set(request, customerFields(customerId, customer));
+    }
+    return decision;
   }
 
   /** Returns the client address from `clientIp`, or from a framework that knows the proxies. */

@@ -290,7 +290,20 @@ export interface LimiterOptions extends LimitOptions {
   readonly logger?: Logger;
 }
 
-export interface Decision {
+/**
+ * Describes a registered customer. A key that is unregistered, expired, blocked, or past the grace
+ * period of a rotation has none of these fields.
+ */
+export interface CustomerFields {
+  /** The ID of the customer, as the admin API lists it. It changes with the key. */
+  readonly customerId: string;
+  /** The customer's team, if it has one. */
+  readonly customerTeam?: string;
+  /** The customer's plan, or else the plan of its team. It ignores the option `plan`. */
+  readonly customerPlan?: string;
+}
+
+export interface Decision extends Partial<CustomerFields> {
   readonly allowed: boolean;
   /**
    * Milliseconds until the same call can succeed. It is 0 if the call is allowed, and `Infinity` if
@@ -311,15 +324,6 @@ export interface Decision {
    * Names of the limits that deny the call, and of the limits in shadow mode that would deny it.
    */
   readonly denied: readonly string[];
-  /**
-   * The ID of the customer whose key the call names, as the admin API lists it. It is absent if the
-   * key is unregistered, expired, blocked, or past the grace period of a rotation.
-   */
-  readonly customerId?: string;
-  /** The team of that customer, if it has one. */
-  readonly customerTeam?: string;
-  /** The plan of that customer, or else the plan of its team. It ignores the option `plan`. */
-  readonly customerPlan?: string;
 }
 
 export interface Reservation extends Decision {
@@ -493,6 +497,12 @@ export interface Adapters {
     handler: (request: R, ...rest: A) => T | Promise<T>,
     options: ReturningOptions<R>,
   ): (request: R, ...rest: A) => Promise<T | Response>;
+  /**
+   * Returns the registered customer who has sent a request that an adapter of this limiter has
+   * allowed, or `undefined`. The setting `customers` says where requests have their key.
+   * @param request the request that your handler receives, or with Hono its context
+   */
+  customerOf(request: object): CustomerFields | undefined;
 }
 
 export interface Limiter extends Adapters {

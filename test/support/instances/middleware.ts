@@ -20,12 +20,14 @@ interface Application extends AsyncDisposable {
   readonly handled: number;
   /** The number of requests whose response has ended, or whose client has left. */
   readonly ended: number;
+  /** What the handler has last received as its request, or with Hono as its context. */
+  readonly lastRequest: object;
 }
 
 type Build = (
   limiter: Limiter,
   options: Options,
-  hello: () => string,
+  hello: (request: object) => string,
 ) => RequestListener | Promise<RequestListener>;
 
 /** Express has no types. */
@@ -36,7 +38,7 @@ const withExpress: Build = (limiter, { textOf, ...options }, hello) => {
     ...options,
     ...(textOf && { onDenied: (_, response, denial) => response.end(textOf(denial)) }),
   });
-  const handler = (_: unknown, response: ServerResponse) => response.end(hello());
+  const handler = (request: object, response: ServerResponse) => response.end(hello(request));
   return express().set('env', 'test').use(middleware, handler);
 };
 
@@ -47,7 +49,7 @@ const withFastify: Build = async (limiter, { textOf, ...options }, hello) => {
   });
   const app = fastify()
     .addHook('onRequest', hook)
-    .get('/', async () => hello());
+    .get('/', async (request) => hello(request));
   app.setErrorHandler((_error, _request, reply) => reply.code(500).send());
   await app.ready();
   return app.routing;
@@ -56,14 +58,17 @@ const withFastify: Build = async (limiter, { textOf, ...options }, hello) => {
 const withHono: Build = (limiter, options, hello) => {
   const app = new Hono()
     .use(limiter.hono(returning(options)))
-    .get('/', (context) => context.text(hello()))
+    .get('/', (context) => context.text(hello(context)))
     .onError((_, context) => context.text('', 500));
   return getRequestListener(app.fetch);
 };
 
 const withFetch: Build = (limiter, options, hello) => {
   const clientIp = () => '192.0.2.1';
-  const handler = limiter.fetch(() => new Response(hello()), { clientIp, ...returning(options) });
+  const handler = limiter.fetch((request) => new Response(hello(request)), {
+    clientIp,
+    ...returning(options),
+  });
   return getRequestListener((request) => handler(request));
 };
 
@@ -75,9 +80,10 @@ function returning({ textOf, ...options }: Options) {
 
 function serving(build: Build) {
   return async (limiter: Limiter, options: Options = {}): Promise<Application> => {
-    const counts = { handled: 0, ended: 0 };
-    const listener = await build(limiter, options, () => {
+    const counts = { handled: 0, ended: 0, lastRequest: {} };
+    const listener = await build(limiter, options, (request) => {
       counts.handled += 1;
+      counts.lastRequest = request;
       return 'hello';
     });
 

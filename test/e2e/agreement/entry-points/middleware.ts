@@ -19,8 +19,10 @@ import { withInstance } from './test-instance.ts';
 function checkOf({ plane, clock }: TestInstance, names: readonly string[]): RequestLimiter<object> {
   const { config, limiter, gateway } = plane;
   const limits = limiter.limits.set(names.map((name) => ({ name, cost: undefined })));
-  const decide: KeyLimiter['decide'] = async (request, _names, given) =>
-    limits.decide(request, { ...given, waiting: {} });
+  const decide: KeyLimiter['decide'] = async (request, _names, given) => {
+    const caller = await limits.identify(request);
+    return { decision: await limits.decide(request, { ...given, caller, waiting: {} }), caller };
+  };
 
   return new RequestLimiter({
     limiter: { decide } as KeyLimiter,
@@ -37,6 +39,7 @@ function checkOf({ plane, clock }: TestInstance, names: readonly string[]): Requ
     trustedProxies: gateway.router.trustedProxies,
     untrustedProxies: new UntrustedProxies(clock, silentLogger),
     checked: new WeakMap(),
+    customers: new WeakMap(),
     abandoned: new AbandonedRequests(errorLogOf(silentLogger)),
   });
 }
