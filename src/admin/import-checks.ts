@@ -51,7 +51,7 @@ export function checkCustomerEntry(
     requireScopeToLeaveTeam(request, client, change.compute(current), deps);
     return { result, change };
   } catch (error) {
-    return { result: invalidResult(error, client) };
+    return { result: invalidResult(error, entry, client) };
   }
 }
 
@@ -68,7 +68,7 @@ export function checkTeamEntry(entry: TeamEntry, deps: AdminDeps): CheckedEntry<
     checkTeamChange(change, deps.config());
     return { result, change };
   } catch (error) {
-    return { result: invalidResult(error, undefined) };
+    return { result: invalidResult(error, entry, undefined) };
   }
 }
 
@@ -150,11 +150,17 @@ function resultOf(client: string, current: object | undefined, fields: object): 
 }
 
 /** @throws the error itself, unless it is a refusal */
-function invalidResult(error: unknown, client: string | undefined): EntryResult {
+function invalidResult(
+  error: unknown,
+  { plan }: CustomerFields,
+  client: string | undefined,
+): EntryResult {
   if (!(error instanceof ProblemError)) throw error;
 
   const { detail, hint } = error.problem;
-  const message = hint === undefined ? detail : `${detail} (${hint})`;
+  // If columns are swapped, the unknown plan is a key.
+  const cause = detail.replace(`the plan ${JSON.stringify(plan)}`, 'the plan of this row');
+  const message = hint === undefined ? cause : `${cause} (${hint})`;
   if (client === undefined) return { result: 'invalid', error: message };
 
   // The ID of a claim or a certificate contains the value of the column `key`.

@@ -44,6 +44,8 @@ export interface EntryResult {
   readonly cleared?: string[];
   /** For an invalid entry, the cause, followed by the fix in parentheses. It contains no key. */
   readonly error?: string;
+  /** For a stored team whose new billing day begins later, its first month under each limit. */
+  readonly firstMonths?: { limit: string; from: string; to: string }[];
 }
 
 /** The response to one request. The results have the order of the entries. */

@@ -96,6 +96,7 @@ export function parseCsvFile<Column extends string>(
   const text = decode(bytes);
   const header = findHeader(text, format.columns);
   const columns = columnsOf(header, format.columns);
+  const plainNames = new Set(header.cells.filter(isFilled).map(plainNameOf));
 
   const rows: CsvRow<Column>[] = [];
   const errors: RowError[] = [];
@@ -106,7 +107,7 @@ export function parseCsvFile<Column extends string>(
     if (number <= header.number) return;
 
     if (rows.length + errors.length === format.maxRows) throw tooManyRows(format);
-    const message = whyRowDoesNotFit(row, header);
+    const message = whyRowDoesNotFit(row, header, plainNames);
     if (message === undefined) rows.push({ number, cells: namedCells(row, columns, format) });
     else errors.push({ number, message });
   });
@@ -202,8 +203,12 @@ function columnNamed<Column extends string>(
   name: string,
   known: readonly Column[],
 ): Column | undefined {
-  const plain = name.replaceAll(/[\s"_-]/g, '').toLowerCase();
+  const plain = plainNameOf(name);
   return known.find((column) => column.toLowerCase() === plain);
+}
+
+function plainNameOf(name: string): string {
+  return name.replaceAll(/[\s"_-]/g, '').toLowerCase();
 }
 
 /**
@@ -271,8 +276,17 @@ function tooManyRows({ maxRows, maxRowsHint }: CsvFormat<string>): Error {
   return new Error(`the file has more than ${maxRows.toLocaleString('en')} rows (${hint})`);
 }
 
-function whyRowDoesNotFit({ cells }: RawRow, { cells: names }: Header): string | undefined {
-  if (names.every((name, i) => name === cells[i])) return 'it repeats the header (delete the row)';
+/** @param plainNames the header's names, in the form of {@link plainNameOf} */
+function whyRowDoesNotFit(
+  { cells }: RawRow,
+  { cells: names }: Header,
+  plainNames: ReadonlySet<string>,
+): string | undefined {
+  // The header of an appended file can have another case and order.
+  const isName = (cell: string): boolean => plainNames.has(plainNameOf(cell));
+  if (cells.filter(isFilled).every(isName)) {
+    return 'it repeats the header (delete it, and check the order of the columns below it)';
+  }
 
   const needed = names.findLastIndex(isFilled) + 1;
   if (cells.length < needed) {

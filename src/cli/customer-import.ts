@@ -112,7 +112,8 @@ function refuseBadRows({ badRows }: CustomerSheet): void {
 
 /**
  * Stores the entries that change something, teams first. Returns the instance's first warning about
- * each list, because the other batches repeat it, and its warning about the final save.
+ * each list, because the other batches repeat it, its warning about the final save, and a warning
+ * about billing days that begin later.
  *
  * @throws Error if a request fails. The earlier batches stay stored
  */
@@ -124,22 +125,45 @@ async function store(plan: Plan, target: Target): Promise<Set<string>> {
   const total = batches.reduce((sum, { entries }) => sum + entries.length, 0);
 
   const warnings = new Map<List | 'last', string>();
+  const teams: Checked[] = [];
   let stored = 0;
   for (const [i, { list, entries }] of batches.entries()) {
     showProgress('storing changes', stored, total);
     const more = i < batches.length - 1;
-    const { warning } = await send(list, entries, { more }, target).catch((error: unknown) => {
+    const response = await send(list, entries, { more }, target).catch((error: unknown) => {
       throw new Error(
         `${reasonOf(error)}; the import has stopped after ${formatCount(stored)} of ` +
           `${formatCount(total)} changes (repeat the command to finish it)`,
         { cause: error },
       );
     });
+    for (const [j, result] of response.teams.entries()) {
+      const team = entries[j];
+      if (team !== undefined) teams.push({ ...team, result });
+    }
+
+    const { warning } = response;
     const subject = more ? list : 'last';
     if (warning !== undefined && !warnings.has(subject)) warnings.set(subject, warning);
     stored += entries.length;
   }
-  return new Set(warnings.values());
+  return new Set([...warnings.values(), ...laterDayWarnings(teams)]);
+}
+
+/** Returns one warning for all teams whose new billing day begins later, if there are any. */
+function laterDayWarnings(teams: readonly Checked[]): string[] {
+  const later = teams.filter(({ result }) => result.firstMonths !== undefined);
+  const [example] = later;
+  const month = example?.result.firstMonths?.[0];
+  if (example === undefined || month === undefined) return [];
+
+  const subject =
+    later.length === 1 ? '1 team gets its' : `${formatCount(later.length)} teams get their`;
+  return [
+    `${subject} new billing day only when the current month ends; ` +
+      `for the team in ${nameOf(example.row)}, the first new month is from ${month.from} to ` +
+      `${month.to}, and has the whole quota`,
+  ];
 }
 
 function* batchesOf<Item extends SheetEntry<unknown>>(items: readonly Item[]): Generator<Item[]> {

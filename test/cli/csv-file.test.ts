@@ -63,6 +63,15 @@ describe('the reader of spreadsheets', () => {
     );
   });
 
+  it('does not take the header of an appended file for a customer', () => {
+    const { rows, errors } = read('key,label\nKey,Label\nlabel,key\nsecret,label\n');
+    assert.deepEqual(
+      errors.map(({ number }) => number),
+      [2, 3],
+    );
+    assert.equal(rows.length, 1);
+  });
+
   const refusals: readonly [string, string | Buffer, RegExp][] = [
     ['Latin-1', Buffer.from('key,label\nsecret,Müller\n', 'latin1'), /not text in .* UTF-8/],
     ['UTF-16', Buffer.from('\ufeffkey\nsecret\n', 'utf16le'), /not text in .* UTF-8/],

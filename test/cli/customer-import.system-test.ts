@@ -9,6 +9,7 @@ import { request } from '../support/clients/http.ts';
 import { logLines } from '../support/instances/app.ts';
 import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
+import { startTeamShop } from '../support/instances/team-shop.ts';
 import { inTerminal } from '../support/instances/terminal.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -93,19 +94,21 @@ describe('sluice customer import', () => {
         'secret-b,Key secret-b,t,,gold\n' +
         'secret-c,Umbrella,t,,pro\n' +
         'Stark,secret-d\n' +
-        'credential=sha256=ungWv48Bz-pBQUDeXa4iIw,Wayne,,,\n',
+        'credential=sha256=ungWv48Bz-pBQUDeXa4iIw,Wayne,,,\n' +
+        'pro,Swapped,,secret-4eC39Hq,\n',
     );
 
     const expected = [
       /^sluice: row 2 \(Customer 0\): row 502 has the same key, but another label/,
       /^sluice: row 502 \(Other\): row 2 has the same key/,
-      /^sluice: row 503 \(Initech\ufffd\[2K\): no limit has the plan "gold"/,
+      /^sluice: row 503 \(Initech\ufffd\[2K\): no limit has the plan of this row .* pro/,
       /^sluice: row 504 \(Hooli\): .* scientific notation/,
       /^sluice: row 505: row 506 has the same team, but another teamPlan/,
       /^sluice: row 506 \(Umbrella\): row 505 has the same team/,
       /^sluice: row 507: it has only 2 of/,
       /^sluice: row 508 \(Wayne\): the key is an ID/,
-      /^sluice: nothing was imported, because 8 rows are invalid$/,
+      /^sluice: row 509 \(Swapped\): no limit has the plan of this row/,
+      /^sluice: nothing was imported, because 9 rows are invalid$/,
     ];
     const lines = stderr.trimEnd().split('\n');
     assert.equal(lines.length, expected.length, stderr);
@@ -140,6 +143,25 @@ describe('sluice customer import', () => {
     for (const path of [...exact, '/v1/teams/-acme']) {
       assert.deepEqual(await other.read(path), await shop.read(path));
     }
+  });
+
+  it('warns of a billing day that begins later, because its team has usage', async () => {
+    await using shop = await startTeamShop();
+    const importFile = (day: string) =>
+      customer(
+        shop.app.adminPort,
+        ['import', '-'],
+        `key,team,teamFirstDay\nsecret-1,idle,${day}\nsecret-2,busy,${day}\n`,
+      );
+    await importFile('');
+    await shop.useUp('secret-2');
+
+    const { code, stderr } = await importFile('17');
+    assert.equal(code, 0);
+    assert.match(
+      stderr,
+      /^sluice: warning: 1 team .* in row 3, .* 2090-02-01T\S+ to 2090-02-17T.*\n$/,
+    );
   });
 
   it('lists all pages of one team, without its rotated keys', async () => {

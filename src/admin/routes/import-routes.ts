@@ -9,6 +9,7 @@ import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import type { CheckedEntry } from '../import-checks.ts';
 import { checkCustomerEntry, checkTeamEntry } from '../import-checks.ts';
+import type { EntryResult } from '../import-entries.ts';
 import { MAX_BATCH_ENTRIES, MAX_IMPORTED_KEY_LENGTH } from '../import-entries.ts';
 import { ImportKeys } from '../import-keys.ts';
 import {
@@ -22,7 +23,9 @@ import {
 } from '../record-api.ts';
 import { confirmChanges, storeChanges } from '../record-changes.ts';
 import { invalid } from '../record-checks.ts';
+import type { TeamChange } from '../team-changes.ts';
 import { MAX_TEAM_NAME_LENGTH, storeTeamChanges } from '../team-changes.ts';
+import { effectsOfTeam, TeamEffects } from '../team-effects.ts';
 import { Patch } from './customer-routes.ts';
 
 function customerName(description: string) {
@@ -79,6 +82,7 @@ const Results = Type.Array(
     set: Type.Optional(Type.Array(Type.String(), { description: 'The changed fields.' })),
     cleared: Type.Optional(Type.Array(Type.String(), { description: 'The removed fields.' })),
     error: Type.Optional(Type.String({ description: 'Why the entry is invalid.' })),
+    firstMonths: TeamEffects.properties.firstMonths,
   }),
   { description: 'One result for each entry, in the same order.' },
 );
@@ -116,8 +120,19 @@ export function importRoutes(app: AdminApp, deps: AdminDeps): void {
       ...(await storeChanges(request, customerChanges, deps)),
     ];
     const { outcome } = await confirmChanges(request, updated, body.more ? unsaved(deps) : deps);
-    return { ...results, ...outcome };
+    return { ...results, teams: teams.map((team) => withFirstMonths(team, deps)), ...outcome };
   });
+}
+
+/** Returns the result of a stored team, and says when a postponed billing day begins. */
+function withFirstMonths(
+  { result, change }: CheckedEntry<TeamChange>,
+  deps: AdminDeps,
+): EntryResult {
+  const hasNewDay = change?.fields.firstDay !== undefined;
+  const team = hasNewDay ? deps.records.teamNamed(change.name) : undefined;
+  const firstMonths = team && effectsOfTeam(team, deps).firstMonths;
+  return firstMonths === undefined ? result : { ...result, firstMonths };
 }
 
 /** Checks each entry. Requests are served in between. */
