@@ -10,8 +10,8 @@ import { callAdmin, printWarning } from './admin-client.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import { withoutNotes } from './client-argument.ts';
 import { checkKey, describe, findCustomer, pathOf, printResult } from './customer.ts';
-import { shownTime } from './customer-lookup.ts';
 import { usageError } from './program.ts';
+import { withoutMilliseconds } from './quota-text.ts';
 import { readSecretLine } from './secret-line.ts';
 
 /** The flags of both commands. */
@@ -78,7 +78,7 @@ function blockChoiceOf({ keepBlock, liftBlock }: RotateFlags): 'keep' | 'lift' |
 function linesOf(result: RotationResult): string[] {
   const { previous, endsAt, hasEnded, isRepeat, blocked, copiedOverrides, restartedLimits } =
     result;
-  const end = hasEnded ? 'is refused' : `stops working at ${shownTime(endsAt)}`;
+  const end = hasEnded ? 'is refused' : `stops working at ${withoutMilliseconds(endsAt)}`;
   const lines = [
     `${isRepeat ? 'already rotated' : 'rotated'} to ${describe(result)}`,
     `  the old key ${writtenId(previous)} ${end}`,

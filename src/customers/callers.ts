@@ -12,9 +12,9 @@ import { listReadersOf } from './list-readers.ts';
 import type { MissingClaimLog } from './missing-claim-log.ts';
 import type { Customer, RecordEnd } from './records/record.ts';
 import type { Records } from './records/records.ts';
-import { isRetired, successorsOf } from './rotations.ts';
+import { clientsBlockedWith, isRetired } from './rotations.ts';
 import type { TeamSearch } from './team-blocks.ts';
-import { blockedTeamOf, teamIdOf, teamSearchOf } from './team-blocks.ts';
+import { blockedTeamOf, teamSearchOf } from './team-blocks.ts';
 
 /** Who sends a request, as far as the configuration and records identify it. */
 export interface Caller extends Identity {
@@ -311,13 +311,11 @@ export class Callers {
   /** During its grace period, a rotated key shares the blocks of the keys that have replaced it. */
   #refusalOfClient(client: string): CallerRefusal | undefined {
     const { records } = this.#deps;
-    const own = this.#blockOf(client);
-    if (records.ofClient('rotation', client) === undefined) return own;
+    if (records.ofClient('rotation', client) === undefined) return this.#blockOf(client);
     if (isRetired(client, records)) return { kind: 'rotated' };
 
-    const successors = successorsOf(client, records);
-    const teams = successors.flatMap((each) => teamIdOf(each, records) ?? []);
-    return [...successors, ...teams].map((each) => this.#blockOf(each)).reduce(longerOf, own);
+    const blocks = clientsBlockedWith(client, records).map((each) => this.#blockOf(each));
+    return blocks.reduce(longerOf);
   }
 
   /** Returns the refusal of a client that the configuration or a record blocks. */

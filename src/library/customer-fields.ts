@@ -4,8 +4,7 @@ import { blockId } from '../customers/client-id.ts';
 import { clientsIn } from '../customers/key-owners.ts';
 import type { Customer } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
-import { isRetired, successorsOf } from '../customers/rotations.ts';
-import { teamIdOf } from '../customers/team-blocks.ts';
+import { clientsBlockedWith, isRetired } from '../customers/rotations.ts';
 import { remembered } from '../request/remembered.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { CustomerFields } from './types/index.d.ts';
@@ -28,14 +27,10 @@ export type CustomerFinder = (keys: KeyTexts) => CustomerFields | undefined;
  */
 export function customerFinder({ limits, block }: Config, records: Records): CustomerFinder {
   const blockedInFile = new Set(block.map(blockId));
-  const isBlocked = (client: string | undefined): boolean =>
-    client !== undefined &&
-    (blockedInFile.has(client) || records.ofClient('block', client) !== undefined);
+  const isBlocked = (client: string): boolean =>
+    blockedInFile.has(client) || records.ofClient('block', client) !== undefined;
   const isRevoked = (client: string): boolean =>
-    isRetired(client, records) ||
-    [client, ...successorsOf(client, records)].some(
-      (each) => isBlocked(each) || isBlocked(teamIdOf(each, records)),
-    );
+    isRetired(client, records) || clientsBlockedWith(client, records).some(isBlocked);
 
   const clientsByLimit = new Map(
     Array.from(limits, ([name, { key }]) => [name, remembered((text) => clientsIn(text, key))]),

@@ -301,6 +301,35 @@ describe('a revocation waits for a replica', () => {
     assert.ok(await has(replica, 'repeated'));
   });
 
+  it('so a failover can neither undo a rotation nor extend its grace period', async (t) => {
+    const { primary, replica, link, address, instance } = await startReplicated(t);
+    const rotation = (grace: string): Call => [
+      'POST',
+      '/v1/customers/old/rotate',
+      { key: 'new', grace },
+    ];
+    await change(instance, 'PUT', '/v1/customers/old', {});
+    await confirm(instance, ...rotation('7d'));
+
+    // Unlike `0s`, this grace period writes no block.
+    link.cut();
+    assert.equal((await call(instance, ...rotation('1ms'))).status, 503);
+    await replica.cli('REPLICAOF', 'NO', 'ONE');
+    const unaware = await start(t, redisOf(replica));
+    await change(unaware, ...rotation('7d'));
+    await expectStatus([unaware], 'old', 200);
+
+    address.switchTo(replica.port);
+    address.reset();
+    await primary.stop();
+    await expectStatus([instance, unaware], 'old', 403);
+
+    await replica.cli('FLUSHALL');
+    const later = await start(t, redisOf(replica));
+    await expectStatus([later], 'old', 403);
+    await expectStatus([later], 'new', 200);
+  });
+
   it('unless Redis does not permit INFO', async (t) => {
     const { primary, link, instance } = await startReplicated(t);
     await primary.cli('ACL', 'SETUSER', 'default', '-info');

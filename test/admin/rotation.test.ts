@@ -169,6 +169,67 @@ describe('a rotation', () => {
   });
 });
 
+describe('during a grace period', () => {
+  const warningOf = (body: Record<string, unknown>): string => String(body['warning']);
+  const ofOldKey = (text: string): RegExp => new RegExp(`old key ${idOf('old')} ${text}`);
+
+  async function startRotated() {
+    const shop = await start();
+    bodyOf(await shop.rotate('old', 'new', '7d'));
+    return {
+      ...shop,
+      async found(text: string): Promise<Record<string, unknown> | undefined> {
+        const { matches } = await shop.change('POST', '/v1/search', { text });
+        return (matches as Record<string, unknown>[])[0];
+      },
+    };
+  }
+
+  it('a change of the new key says that the old key keeps its fields', async () => {
+    await using shop = await startRotated();
+    const downgrade = await shop.change('PATCH', '/v1/customers/new', { plan: null });
+    assert.match(warningOf(downgrade), ofOldKey('works until .*, and keeps its plan '));
+    assert.doesNotMatch(
+      warningOf(await shop.change('PATCH', '/v1/customers/new', { label: 'ACME Corp' })),
+      /old key/,
+    );
+
+    await shop.rotate('old', 'new', '0s');
+    const late = await shop.change('PATCH', '/v1/customers/new', { team: 'other' });
+    assert.doesNotMatch(warningOf(late), /old key/);
+  });
+
+  it('the block or the removal of the new key names the old key', async () => {
+    await using shop = await startRotated();
+    const blocked = await shop.change('PUT', `/v1/blocked/${idOf('new')}`, {});
+    assert.match(warningOf(blocked), ofOldKey('.* is refused, too'));
+
+    const unblocked = await shop.admin('DELETE', `/v1/blocked/${idOf('old')}`);
+    assertRefused(unblocked, 404, new RegExp(idOf('new')));
+    assert.equal((await shop.found(idOf('old')))?.['blocked'], true);
+    await shop.change('DELETE', `/v1/blocked/${idOf('new')}`);
+
+    const removed = await shop.change('DELETE', '/v1/customers/new');
+    assert.match(warningOf(removed), ofOldKey('.* is refused, too .*unrotate'));
+    await shop.change('DELETE', '/v1/customers/old/rotation');
+    assert.equal(await shop.statusOf('old'), 200);
+  });
+
+  it('a search for the label names the old key, which the customer may still use', async () => {
+    await using shop = await startRotated();
+    assert.deepEqual((await shop.found('ACME'))?.['oldKeys'], [idOf('old')]);
+
+    await shop.rotate('old', 'new', '0s');
+    assert.equal((await shop.found('ACME'))?.['oldKeys'], undefined);
+  });
+
+  it('a second rotation moves the end that the first key shows', async () => {
+    await using shop = await startRotated();
+    const { endsAt } = bodyOf(await shop.rotate('new', 'newest', '1d'));
+    assert.equal((await shop.change('GET', '/v1/customers/old/rotation'))['endsAt'], endsAt);
+  });
+});
+
 describe('a repeated rotation', () => {
   it('can shorten the grace period, but not extend it', async () => {
     await using shop = await start();

@@ -13,7 +13,7 @@ import { formatSource, identifiesClient, readSource } from '../../config/key-sou
 import { clientId, idOfValue, parseClient } from '../../customers/client-id.ts';
 import { isSameLabel } from '../../customers/records/label-index.ts';
 import { hasExpired } from '../../customers/records/record-replica.ts';
-import { hasPassedOnLabel, rotationStateOf } from '../../customers/rotations.ts';
+import { isReplaced, rotationStateOf } from '../../customers/rotations.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
@@ -86,7 +86,8 @@ export const Patch = Type.Object(
 );
 const Patched = Type.Object({ before: Customer, after: Customer, ...Outcome.properties });
 
-function clearable<Field extends TSchema>(field: Field) {
+/** Returns the schema of a field in a PATCH, which `null` removes. */
+export function clearable<Field extends TSchema>(field: Field) {
   return Type.Optional(Type.Union([field, Type.Null()]));
 }
 
@@ -158,7 +159,7 @@ function customersNamed(text: string, deps: AdminDeps): Static<typeof ListedCust
   const similar = isId ? [] : records.customersWithLabel(text);
   const labeled = similar
     .filter((client) => isSameLabel(records.ofClient('customer', client)?.label ?? '', text))
-    .filter((client) => !hasPassedOnLabel(client, records));
+    .filter((client) => !isReplaced(client, records));
   const ids = new Set([...idsOf(text, deps.config()), ...labeled.sort()]);
   const clients = ids.values().flatMap((client) => {
     const value = records.ofClient('customer', client);

@@ -16,6 +16,7 @@ import type { FastifyRequest } from 'fastify';
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { DAY_MS, DURATION_HINT, parseDuration } from '../../base/units.ts';
+import { writtenId } from '../../customers/client-id.ts';
 import type {
   Listing,
   RecordChange,
@@ -27,8 +28,8 @@ import type { RecordUpdate, UpdatedRecord } from '../../customers/records/record
 import { isStricter } from '../../customers/records/revocation-rules.ts';
 import {
   hasBeenRegistered,
-  isRetired,
-  predecessorOf,
+  isReplaced,
+  oldKeysOf,
   rotationStateOf,
 } from '../../customers/rotations.ts';
 import { blockedTeamOf } from '../../customers/team-blocks.ts';
@@ -36,7 +37,7 @@ import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { whyBlockIsWide } from '../block-scope.ts';
-import { customerWarnings } from '../customer-warnings.ts';
+import { customerWarnings, HOW_TO_UNROTATE } from '../customer-warnings.ts';
 import { requireScope } from '../guard.ts';
 import { refuseLabelAsKey } from '../label-checks.ts';
 import { problems } from '../openapi-problems.ts';
@@ -128,8 +129,7 @@ function addRotation(app: AdminApp, deps: AdminDeps): void {
     const { records } = deps;
     const rotation = await checkRotation(request, request.params.client, request.body, deps);
     const { oldKey, newKey, inheritance } = rotation;
-    const earlierKey = predecessorOf(oldKey, records);
-    const hasEarlierKey = earlierKey !== undefined && !isRetired(earlierKey, records);
+    const earlierKeys = oldKeysOf(oldKey, records);
 
     const stored = await storeRotation(request, rotation, deps);
     const state = rotationStateOf(oldKey, records);
@@ -139,9 +139,10 @@ function addRotation(app: AdminApp, deps: AdminDeps): void {
     const warnings = [...(inheritance?.warnings ?? [])];
     if (customer === undefined) warnings.push('the new key has since been removed, or has expired');
     if (!state.hasEnded && hasBlock(oldKey, deps)) warnings.push('the old key stays blocked');
-    if (hasEarlierKey) {
+    for (const earlierKey of earlierKeys) {
       warnings.push(
-        `${earlierKey} was still in its grace period, and does not outlast the old key`,
+        `the earlier key ${writtenId(earlierKey)} was still in its grace period, and stops no ` +
+          `later than the old key (${HOW_TO_UNROTATE})`,
       );
     }
     const { outcome } = await confirmChanges(request, stored, deps, warnings);
@@ -183,13 +184,15 @@ async function checkRotation(
   if (!(await records.catchUp())) throw outdatedRecords();
 
   // After a rotation, the label names the new key, so a repeated command arrives with that ID.
-  const oldKey = client === newKey ? predecessorOf(newKey, records) : client;
+  const oldKey = client === newKey ? records.predecessorOf(newKey) : client;
   if (oldKey === undefined) throw invalid('the new key equals the old key', 'generate a new key');
 
   const keys = { oldKey, newKey };
   const begun = records.ofClient('rotation', oldKey);
   refuseOtherSuccessor(begun, newKey);
-  if (begun !== undefined && hasBeenRegistered(newKey, records)) {
+  if (isReplaced(oldKey, records)) {
+    // A new version of the rotation would make the purged key look as if it were still to come.
+    if (!hasBeenRegistered(newKey, records)) throw successorIsPurged();
     return { ...keys, graceMs, inheritance: undefined };
   }
 
@@ -243,7 +246,8 @@ function refuseOtherSuccessor(rotation: Rotation | undefined, newKey: string): v
 
   throw conflict(
     `this key has already been rotated to ${rotation.successor}`,
-    'give that key again to finish the rotation or to shorten its grace period, or rotate that key',
+    'give that key again to finish the rotation, or rotate that key; ' +
+      'if the old key has leaked, block it by its ID',
   );
 }
 
@@ -260,7 +264,14 @@ function refuseUsedKey(client: string, deps: AdminDeps): void {
   if (records.ofClient('customer', client) !== undefined) refuse('is already registered');
   if (hasBeenRegistered(client, records)) refuse('has been removed or has expired');
   if (records.ofClient('block', client) !== undefined) refuse('is blocked');
-  if (predecessorOf(client, records) !== undefined) refuse('already replaces another key');
+  if (records.predecessorOf(client) !== undefined) refuse('already replaces another key');
+}
+
+function successorIsPurged(): ProblemError {
+  return conflict(
+    'the old key is refused, and the key that has replaced it is no longer registered',
+    'register a new key with sluice customer add',
+  );
 }
 
 function conflict(detail: string, hint?: string): ProblemError {

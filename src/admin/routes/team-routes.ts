@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import type { FastifyRequest } from 'fastify';
-import type { Static, TSchema } from 'typebox';
+import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { ClientRecordId, Team } from '../../customers/records/record.ts';
 import { teamId } from '../../customers/records/team-id.ts';
@@ -31,6 +31,7 @@ import { teamsWithLabel } from '../search/team-search.ts';
 import type { TeamChange } from '../team-changes.ts';
 import { checkTeamChange, teamRemoval, teamUpdates } from '../team-changes.ts';
 import { effectsOfTeam, TeamEffects } from '../team-effects.ts';
+import { clearable } from './customer-routes.ts';
 
 const URL_OF_TEAM = '/v1/teams/:team';
 const READERS = ['read', 'customers'] as const;
@@ -64,10 +65,6 @@ const Patched = Type.Object({
   ...TeamEffects.properties,
   ...Outcome.properties,
 });
-
-function clearable<Field extends TSchema>(field: Field) {
-  return Type.Optional(Type.Union([field, Type.Null()]));
-}
 
 /** Adds the routes that list, show, change and remove teams. */
 export function teamRoutes(app: AdminApp, deps: AdminDeps): void {

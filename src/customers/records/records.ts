@@ -21,13 +21,14 @@ import type {
   RecordEnd,
   RecordId,
   RecordValue,
+  Rotation,
   Team,
 } from './record.ts';
 import { withoutBasis } from './record-basis.ts';
 import type { RecordVersion } from './record-format.ts';
 import { formatRecordId, parseRecordId } from './record-format.ts';
 import type { RecordReplica } from './record-replica.ts';
-import { hasExpired, RECORDS_PER_ITERATION } from './record-replica.ts';
+import { hasExpired, KEEP_MS, RECORDS_PER_ITERATION } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
 import { MemoryRecordStore, stopIfAbandoned } from './record-store.ts';
 import type { RecordUpdate, UpdateCaller, UpdatedRecord } from './record-updates.ts';
@@ -80,6 +81,8 @@ export class Records {
    * This includes the hidden values of removed teams.
    */
   readonly #teamsByKey = new Map<string, Team>();
+  /** The ID of each rotated key, by the ID of the key that has replaced it. */
+  readonly #predecessors = new Map<string, string>();
   /** Only the admin API and the status need these indexes, so each is built on its first use. */
   #teams: TeamIndex | undefined;
   #labels: LabelIndex | undefined;
@@ -298,6 +301,12 @@ export class Records {
     return value === null;
   }
 
+  /** Returns whether a record is so old that a later record may have expired and been purged. */
+  predatesPurges(id: RecordId): boolean {
+    const [, version] = this.replica.get(formatRecordId(id)) ?? [];
+    return version !== undefined && version + KEEP_MS <= this.#clock.now();
+  }
+
   /** Returns the value of a client's record of this kind. */
   ofClient<Kind extends ClientRecordKind>(
     kind: Kind,
@@ -309,6 +318,11 @@ export class Records {
   /** Returns the record of a customer, even if it has expired. */
   customerEvenIfExpired(client: string): Customer | undefined {
     return this.#clients.customer.get(client);
+  }
+
+  /** Returns the ID of the key that a rotation has replaced with this key. */
+  predecessorOf(client: string): string | undefined {
+    return this.#predecessors.get(client);
   }
 
   /** Returns the record of the team with this name. */
@@ -548,6 +562,7 @@ export class Records {
     if (id.kind === 'override') setOrDelete(this.#overridesOf(id.limit), id.key, value);
     else if (id.kind === 'customer') this.#indexCustomer(id.client, value);
     else if (id.kind === 'team') this.#indexTeam(id.client, value as Team | null);
+    else if (id.kind === 'rotation') this.#indexRotation(id.client, value as Rotation | null);
     else setOrDelete(this.#clients[id.kind], id.client, value);
 
     for (const listener of this.#listeners) listener(id);
@@ -581,6 +596,14 @@ export class Records {
     for (const { firstDay } of team === null ? [] : [team, ...(team.earlierDays ?? [])]) {
       if (firstDay !== undefined) this.#firstDaysOfTeams.add(firstDay);
     }
+  }
+
+  #indexRotation(client: string, rotation: Rotation | null): void {
+    const former = this.#clients.rotation.get(client);
+    if (former !== undefined) this.#predecessors.delete(former.successor);
+
+    setOrDelete(this.#clients.rotation, client, rotation);
+    if (rotation !== null) this.#predecessors.set(rotation.successor, client);
   }
 
   #overridesOf(limit: string): Map<string, OverrideRecord> {

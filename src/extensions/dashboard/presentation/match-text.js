@@ -51,11 +51,11 @@ export function teamText({ customer, team }) {
 }
 
 /**
- * Says until when a key works if another key has replaced it.
- * @param {Pick<Match, 'rotation'>} match
+ * Says until when a rotated key works, or names the old keys that the customer may still send.
+ * @param {Pick<Match, 'rotation' | 'oldKeys'>} match
  */
-export function rotationText({ rotation }) {
-  if (rotation === undefined) return undefined;
+export function rotationText({ rotation, oldKeys }) {
+  if (rotation === undefined) return oldKeys && `old key still valid: ${oldKeys.join(' and ')}`;
   if (rotation.hasEnded) return 'rotated, refused';
   return `rotated, stops at ${rotation.endsAt.replace(/\.\d+Z$/, 'Z')}`;
 }
