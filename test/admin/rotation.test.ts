@@ -6,6 +6,7 @@ import type { Reply } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
 import { startShop } from '../support/instances/shop.ts';
+import { startIssuer } from '../support/stand-ins/issuer.ts';
 
 const FUTURE = '2999-01-01T00:00:00Z';
 const FIELDS = { label: 'ACME', plan: 'pro', team: 'acme', firstDay: 17, expires: FUTURE };
@@ -100,6 +101,21 @@ describe('a rotation', () => {
       assertRefused(await request({ port, ...sent }), 403, /replaced by a new key/);
     }
     assert.equal(await shop.statusOf('new'), 200);
+  });
+
+  it('refuses the tokens of a customer that a claim identifies', async () => {
+    await using issuer = await startIssuer();
+    await using shop = await startShop({ ...CONFIG, jwt: issuer.jwt, customers: 'jwt:sub' });
+    await shop.admin('PUT', '/v1/customers/jwt:sub=old', {});
+    const rotation = { key: 'new', grace: '0s' };
+    bodyOf(await shop.admin('POST', '/v1/customers/jwt:sub=old/rotate', rotation));
+    bodyOf(await shop.admin('DELETE', '/v1/blocked/jwt:sub=old'));
+
+    const statusOf = async (sub: string): Promise<number> => {
+      const headers = { authorization: `Bearer ${await issuer.sign({ sub })}` };
+      return (await request({ port: shop.app.port, headers })).status;
+    };
+    assert.deepEqual([await statusOf('old'), await statusOf('new')], [403, 200]);
   });
 
   it('ends only when it is undone', async () => {

@@ -32,6 +32,13 @@ async function changeUnderTraffic(one: Client, other: Client): Promise<void> {
   assert.equal((firstMonths as unknown[]).length, 1);
   await hasTeam(other);
   assert.deepEqual([await one.useUp('a'), await other.useUp('a')], [0, 0]);
+
+  await one.ok('PUT', '/v1/blocked/customer:team=initech', {});
+  await one.ok('PUT', '/v1/customers/debtor', { team: 'initech' });
+  await eventually(
+    'the later key is blocked',
+    async () => (await other.statusOf('debtor')) === 403,
+  );
 }
 
 /** Waits until an instance has the team, and checks that it knows when the new day begins. */
@@ -63,6 +70,25 @@ describe('a team', () => {
     await redis.cli('FLUSHALL');
     await using later = await startInProcess({ ...SHOP, redis: shared });
     await hasTeam(clientOf(later));
+  });
+
+  it('keeps its month after a loss of usage, unless it has no key', async () => {
+    await using redis = await startRedis();
+    await using app = await startInProcess({
+      ...SHOP,
+      redis: { url: redis.url, timeout: PATIENCE },
+    });
+    const shop = clientOf(app);
+    const usage = async () => (await shop.admin('GET', '/v1/limits/monthly/usage')).text();
+    await shop.ok('PUT', '/v1/customers', { customers: { a: { team: 'a' }, b: { team: 'b' } } });
+    await shop.useUp('a');
+    await eventually('the usage is stored', async () => (await usage()).includes('"units"'));
+
+    await redis.cli('FLUSHALL');
+    await eventually('the month is marked', async () => /"incomplete/.test(await usage()));
+    const isDeferred = async (team: string): Promise<boolean> =>
+      'firstMonths' in (await shop.ok('PATCH', `/v1/teams/${team}`, { firstDay: TEAM.firstDay }));
+    assert.deepEqual([await isDeferred('b'), await isDeferred('new')], [true, false]);
   });
 
   it('is shared through a Redis Cluster', async () => {

@@ -39,6 +39,7 @@ export function clientOf({ port, adminPort }: Pick<RunningApp, 'port' | 'adminPo
       assert.equal(reply.status, 200, reply.text());
       return reply.json() as Record<string, unknown>;
     },
+    statusOf: async (key: string): Promise<number> => (await send(key)).status,
     /** Sends a request, and returns the quota that has applied to it. */
     async quotaOf(key: string): Promise<number> {
       return Number(/q=(\d+)/.exec(String((await send(key)).header('ratelimit-policy')))?.[1]);
