@@ -16,6 +16,9 @@ import { checkNewFields } from './routes/customer-routes.ts';
 import type { TeamChange } from './team-changes.ts';
 import { checkTeamChange } from './team-changes.ts';
 
+/** Matches the usual words in front of a key in the Authorization header. */
+const SCHEME = /^(?:bearer|basic|token|api-?key) +/i;
+
 /** The result of an entry, with the change to store unless the entry is unchanged or invalid. */
 export interface CheckedEntry<Change> {
   readonly result: EntryResult;
@@ -96,14 +99,17 @@ function refuseRevoked(client: string, { records }: AdminDeps): void {
   if (records.has(id)) throw invalid('this customer has expired', hint);
 }
 
-/** A label would become a key that anybody can guess. */
+/** A label, or a note below the table, would become a key that is easy to guess. */
 function refuseLabelAsKey({ key }: CustomerEntry, { records }: AdminDeps): void {
-  if (key === undefined || records.customersWithLabel(key).length === 0) return;
+  if (key === undefined) return;
 
-  throw invalid(
-    'the key is the label of another customer',
-    'check the order of the cells, or name the source if this really is a key',
-  );
+  const hint = 'check the order of the cells, or name the source if this really is a key';
+  if (records.customersWithLabel(key).length > 0) {
+    throw invalid('the key is the label of another customer', hint);
+  }
+  if (/\s/.test(key.trim().replace(SCHEME, ''))) {
+    throw invalid('the key contains a space, like a label or a note', hint);
+  }
 }
 
 /** Returns the fields of an entry that would change the record. */

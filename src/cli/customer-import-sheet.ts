@@ -145,9 +145,12 @@ export class CustomerSheet {
   }
 }
 
-/** Some people label a customer with its key. */
+/** Some people label a customer with its key. If the key has a space, the two may be swapped. */
 function safeLabelOf({ label, key }: Cells): string | undefined {
-  return !label || (key && label.includes(key)) ? undefined : label;
+  if (!label || !key) return label || undefined;
+
+  const maySwap = /\s/.test(key) && !/\s/.test(label);
+  return maySwap || label.includes(key) ? undefined : label;
 }
 
 function keyWarnings(rows: readonly CsvRow<Column>[]): string[] {

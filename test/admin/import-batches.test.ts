@@ -76,6 +76,19 @@ describe('the SHA-256 of an imported key', () => {
   });
 });
 
+describe('a label or a footnote in the column key', () => {
+  it('becomes a key only if the import names its source', async () => {
+    await using shop = await startShop();
+    const keys = ['ACME Corp', 'Exported on January 5', 'Bearer abc', 'Token abc'];
+    const customers = keys.map((key) => ({ key }));
+    const results = (await check(shop, customers)).map(({ result }) => result);
+    assert.deepEqual(results, ['invalid', 'invalid', 'added', 'added']);
+
+    await shop.admin('POST', PATH, { customers, source: 'header:x-api-key' });
+    assert.equal(await shop.statusOf('ACME Corp'), 200);
+  });
+});
+
 describe('an import of an old file', () => {
   it('revives no removed, expired or rotated key, and stores nothing of its batch', async () => {
     await using shop = await startShop();

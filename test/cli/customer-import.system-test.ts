@@ -88,19 +88,20 @@ describe('sluice customer import', () => {
     const good = filler(MAX_BATCH_ENTRIES).replaceAll('\n', ',,\n');
     const { code, stdout, stderr } = await shop.importFile(
       `key,label,team,plan,teamPlan\n${good}` +
-        'Bearer secret-0,Other,big,,\n' +
+        'Bearer secret-0,Other Inc.,big,,\n' +
         'secret-a,Initech\x1b[2K,,gold,\n' +
         '1.23E+15,Hooli,,,\n' +
         'secret-b,Key secret-b,t,,gold\n' +
         'secret-c,Umbrella,t,,pro\n' +
         'Stark,secret-d\n' +
         'credential=sha256=ungWv48Bz-pBQUDeXa4iIw,Wayne,,,\n' +
-        'pro,Swapped,,secret-4eC39Hq,\n',
+        'pro,Swapped,,secret-4eC39Hq,\n' +
+        'Wonka Inc.,secret-e,,,\n',
     );
 
     const expected = [
       /^sluice: row 2 \(Customer 0\): row 502 has the same key, but another label/,
-      /^sluice: row 502 \(Other\): row 2 has the same key/,
+      /^sluice: row 502 \(Other Inc.\): row 2 has the same key/,
       /^sluice: row 503 \(Initech\ufffd\[2K\): no limit has the plan of this row .* pro/,
       /^sluice: row 504 \(Hooli\): .* scientific notation/,
       /^sluice: row 505: row 506 has the same team, but another teamPlan/,
@@ -108,7 +109,8 @@ describe('sluice customer import', () => {
       /^sluice: row 507: it has only 2 of/,
       /^sluice: row 508 \(Wayne\): the key is an ID/,
       /^sluice: row 509 \(Swapped\): no limit has the plan of this row/,
-      /^sluice: nothing was imported, because 9 rows are invalid$/,
+      /^sluice: row 510: the key contains a space/,
+      /^sluice: nothing was imported, because 10 rows are invalid$/,
     ];
     const lines = stderr.trimEnd().split('\n');
     assert.equal(lines.length, expected.length, stderr);
