@@ -73,7 +73,7 @@ export class ImportKeys {
       return start && `${this.#prefixOfHashes()}sha256=${start}`;
     }
 
-    // An ID is no secret. As a key, it would let in everybody who has seen it in a log.
+    // An ID is not a secret. As a key, it would admit any client that has seen it in a log.
     if (HASHED.test(key) || (key.includes('=') && 'value' in readClientOrId(key))) {
       throw invalid('the key is an ID, which no request sends', 'move it to the column id');
     }

@@ -1,6 +1,6 @@
 /** The placeholders in the values of `requestHeaders`, such as `{clientIp}`. */
 
-/** The placeholders that tell the upstream who is calling. */
+/** The placeholders that identify the caller for the upstream. */
 const CUSTOMER_PLACEHOLDERS = ['customerId', 'customerTeam', 'customerPlan'] as const;
 
 /** The names of all placeholders, without their braces. */

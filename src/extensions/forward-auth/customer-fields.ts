@@ -1,5 +1,5 @@
 /**
- * Tells the calling proxy who the customer is. The proxy copies three fields of the response into
+ * Reports the customer to the calling proxy. The proxy copies three fields of the response into
  * the request, and thereby replaces the client's own fields of exactly these names.
  */
 import { nameAt } from '../../base/network/flat-fields.ts';

@@ -25,7 +25,7 @@ export class LimitComposition {
   readonly limits: readonly Limit[];
   /** Whether callers without the record of a customer get a 401. */
   readonly requiresCustomer: boolean;
-  /** Whether `requestHeaders` tells the upstream who the customer is. */
+  /** Whether `requestHeaders` sends fields of the customer to the upstream. */
   readonly namesCustomer: boolean;
   /** The priority that the route sets. It takes precedence over the priorities of plans. */
   readonly priority: Priority | undefined;
@@ -128,7 +128,7 @@ export class LimitComposition {
     return all.every((limit) => !limit.readsRoute && hasOneCost(limit));
   }
 
-  /** Returns the composition for a route that tells the upstream who the customer is. */
+  /** Returns the composition for a route that sends fields of the customer to the upstream. */
   namingCustomer(): LimitComposition {
     return new LimitComposition(this.limits, { ...this, namesCustomer: true });
   }
