@@ -1,10 +1,13 @@
 /** `sluice backup`: saves the records, usage and quotas of a running instance to a file. */
 import { randomUUID } from 'node:crypto';
 import { rmSync } from 'node:fs';
+import type { FileHandle } from 'node:fs/promises';
 import { open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import type { BackupEntry } from '../admin/backup/backup-entries.ts';
 import { codeOf, reasonOf } from '../base/errors.ts';
 import { printable } from '../base/text/printable.ts';
+import { DAY_MS } from '../base/units.ts';
 import { streamAdmin } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
@@ -15,6 +18,13 @@ import { print, printError } from './program.ts';
 /** The flags of `sluice backup`. */
 export interface BackupFlags {
   readonly admin?: string;
+}
+
+/** What a backup has that a later backup of the same fleet must have, too. */
+interface Holdings {
+  readonly hasRecords: boolean;
+  /** The sum of the counted units of each period, which only grows until the period expires. */
+  readonly periods: ReadonlyMap<string, { readonly units: number; readonly keptUntil: number }>;
 }
 
 const OWNER_ONLY = 0o600;
@@ -39,7 +49,7 @@ export async function backupCommand(file: string, flags: BackupFlags): Promise<n
 
 /** Writes a temporary file next to `path`, and renames it when it is complete and on the disk. */
 async function replace(path: string, admin: AdminListener): Promise<BackupSummary> {
-  const hadRecords = await hasRecords(path);
+  const earlier = await readEarlier(path);
   const temporary = `${path}.${randomUUID()}.tmp`;
   const file = await open(temporary, 'wx+', OWNER_ONLY).catch(cannotWrite(path));
   removeIfInterrupted(temporary);
@@ -49,9 +59,10 @@ async function replace(path: string, admin: AdminListener): Promise<BackupSummar
     }
     const summary = await verifyBackup(file, `the response of ${admin.url}`);
     // A nightly job would otherwise destroy the last backup just after Redis was emptied.
-    if (hadRecords && summary.entries['record'] === undefined) {
+    const loss = earlier && describeLoss(earlier, await holdingsOf(file), summary);
+    if (loss !== undefined) {
       throw new Error(
-        `${admin.url} has no records, so the backup in ${path} was not replaced ` +
+        `${admin.url} has ${loss}, so the backup in ${path} was not replaced ` +
           '(restore that backup, or name another file)',
       );
     }
@@ -67,27 +78,57 @@ async function replace(path: string, admin: AdminListener): Promise<BackupSummar
 }
 
 /**
- * Returns whether a path has a backup with records.
+ * Returns what the backup at a path holds, or `undefined` if there is none.
  * @throws Error if it has something else than a backup, which must not be overwritten
  */
-async function hasRecords(path: string): Promise<boolean> {
+async function readEarlier(path: string): Promise<Holdings | undefined> {
   const found = await stat(path).catch((error: unknown) =>
     codeOf(error) === 'ENOENT' ? undefined : cannotWrite(path)(error),
   );
-  if (found === undefined || (found.isFile() && found.size === 0)) return false;
+  if (found === undefined || (found.isFile() && found.size === 0)) return undefined;
 
   const isOther = new Error(`${path} exists, and is not a backup of Sluice (name another file)`);
   if (!found.isFile()) throw isOther;
 
   const file = await open(path).catch(cannotWrite(path));
   try {
-    const lines = linesOf(file);
-    const nextKind = async (): Promise<unknown> => parseLine((await lines.next()).value)['kind'];
-    if ((await nextKind()) !== 'sluice-backup') throw isOther;
-    return (await nextKind()) === 'record';
+    const { value: firstLine } = await linesOf(file).next();
+    if (parseLine(firstLine)['kind'] !== 'sluice-backup') throw isOther;
+    return await holdingsOf(file);
   } finally {
     await file.close();
   }
+}
+
+async function holdingsOf(file: FileHandle): Promise<Holdings> {
+  let hasRecords = false;
+  const periods = new Map<string, { units: number; keptUntil: number }>();
+  for await (const line of linesOf(file)) {
+    const entry = parseLine(line) as BackupEntry;
+    hasRecords ||= entry.kind === 'record';
+    if (entry.kind !== 'usage' || entry.table !== 'units') continue;
+
+    const { period, value, keptUntil } = entry;
+    periods.set(period, { units: value + (periods.get(period)?.units ?? 0), keptUntil });
+  }
+  return { hasRecords, periods };
+}
+
+/** Returns a phrase for what the new backup lacks, or `undefined` if it lacks nothing. */
+function describeLoss(
+  earlier: Holdings,
+  current: Holdings,
+  { createdAt }: BackupSummary,
+): string | undefined {
+  if (earlier.hasRecords && !current.hasRecords) return 'no records';
+
+  // A period can expire while the backup is written.
+  const tomorrow = Date.parse(createdAt) + DAY_MS;
+  for (const [period, { units, keptUntil }] of earlier.periods) {
+    const unitsNow = current.periods.get(period)?.units ?? 0;
+    if (keptUntil > tomorrow && unitsNow < units) return 'less usage than the last backup';
+  }
+  return undefined;
 }
 
 function removeIfInterrupted(path: string): void {

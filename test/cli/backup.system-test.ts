@@ -107,6 +107,25 @@ it('keeps a file that is no backup, or whose replacement is empty or incomplete'
   assert.deepEqual(readdirSync(dirname(file)), ['sluice.backup']);
 });
 
+it('keeps a backup with units that the instance has lost, until their period expires', async () => {
+  const file = await writeBackup();
+  const text = readFileSync(file, 'utf8');
+  const withUsage = (keptUntil: number): string => {
+    const usage = { period: 'monthly:1-2', keptUntil, table: 'units', name: 'a', value: 7 };
+    return rewritten(text, (lines) => `${lines}${JSON.stringify({ kind: 'usage', ...usage })}\n`);
+  };
+  await using survivor = await start();
+  await new Client(survivor).admin('POST', '/v1/customers', { key: API_KEY });
+
+  const kept = withUsage(Number.MAX_SAFE_INTEGER);
+  writeFileSync(file, kept);
+  assertFails(await run('backup', file, survivor), /has less usage .* was not replaced/);
+  assert.equal(readFileSync(file, 'utf8'), kept);
+
+  writeFileSync(file, withUsage(3));
+  assert.equal((await run('backup', file, survivor)).code, 0);
+});
+
 it('says what the target cannot hold', async () => {
   const file = await writeBackup();
   const usage = { period: 'monthly:1-2', keptUntil: 3, table: 'units', name: 'a', value: 1 };
