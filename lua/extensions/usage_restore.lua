@@ -17,6 +17,8 @@ then for each entry:
 
 Reply    1
 ]]
+--- @include "mark_lost_usage"
+
 local FIRST_ENTRY_ARGUMENT = 6
 
 local set_key = KEYS[1]
@@ -27,11 +29,10 @@ local period = ARGV[2]
 
 -- A set that is listed and empty was evicted. The new entries must not hide that.
 local function list_set(set, listed_as)
-  local loss = 'period ' .. period
   if not redis.call('ZSCORE', periods_key, listed_as) then
     redis.call('ZADD', periods_key, ARGV[3], listed_as)
-  elseif redis.call('ZCARD', set) == 0 and not redis.call('ZSCORE', losses_key, loss) then
-    redis.call('ZADD', losses_key, ARGV[4], loss)
+  elseif redis.call('ZCARD', set) == 0 then
+    mark_lost_usage(losses_key, period, ARGV[4])
   end
 end
 

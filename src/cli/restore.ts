@@ -67,7 +67,7 @@ async function send(
   let total: Omit<RestoreReport, 'warnings'> = { skipped: [] };
   let hasBegun = false;
   for await (const batch of batchesOf(file)) {
-    const body = { version, createdAt, trafficStopped, ...batch };
+    const body = { version, createdAt, startedAt: total.startedAt, trafficStopped, ...batch };
     const options = { method: 'POST', body, timeoutMs: TIMEOUT_MS, field: 'skipped' } as const;
     const response = await callAdmin(admin, '/v1/restore', options).catch((error: unknown) => {
       if (hasBegun) printError('the restore is incomplete (repeat the command to finish it)');
@@ -122,7 +122,8 @@ function describe(
   }
   lines.push(
     `repeat the changes made since ${createdAt}: a key that was removed, blocked or rotated ` +
-      'since then may work again, and a quota that was reset may be used up again',
+      'since then may work again, an adjustment may be missing, and a quota that was reset may ' +
+      'be used up again',
   );
   return lines.map((line) => `${printable(line)}\n`).join('');
 }

@@ -45,8 +45,8 @@ async function start(more: object = {}, limit: object = {}): Promise<Instance> {
   return { ...app, sluice: new Client(app) };
 }
 
-function startOn({ url }: Redis, keyPrefix: string): Promise<Instance> {
-  return start({ redis: { url, keyPrefix, timeout: PATIENCE } });
+function startOn({ url }: Redis, keyPrefix: string, limit: object = {}): Promise<Instance> {
+  return start({ redis: { url, keyPrefix, timeout: PATIENCE } }, limit);
 }
 
 async function backUp({ adminUrl }: Instance): Promise<Backup> {
@@ -66,13 +66,19 @@ async function register({ sluice }: Instance, ...keys: string[]): Promise<void> 
   for (const key of keys) await sluice.admin('PUT', `/v1/customers/${key}`, { label: key });
 }
 
-function adjust({ sluice }: Instance, client: string, id: string, units: number): Promise<void> {
-  const adjustments = [{ client, id, units, reason: 'test' }];
+function adjust(
+  { sluice }: Instance,
+  client: string,
+  id: string,
+  units: number,
+  period = 'current',
+): Promise<void> {
+  const adjustments = [{ client, id, units, period, reason: 'test' }];
   return sluice.admin('POST', '/v1/limits/monthly/usage/adjustments', { adjustments });
 }
 
-function readUsage({ sluice }: Instance): Promise<UsageList> {
-  return sluice.admin('GET', '/v1/limits/monthly/usage');
+function readUsage({ sluice }: Instance, period = 'current'): Promise<UsageList> {
+  return sluice.admin('GET', `/v1/limits/monthly/usage?period=${period}`);
 }
 
 async function unitsOf(instance: Instance): Promise<Record<string, number>> {
@@ -182,6 +188,52 @@ describe('a restore', { concurrency: true }, () => {
     assert.ok((await readUsage(target)).incompleteSince);
   });
 
+  it('marks adjustments whose ledger Redis had evicted, also after an acknowledgment', async () => {
+    await using redis = await startRedis();
+    await using source = await startOn(redis, 'source');
+    await register(source, 'acme');
+    await adjust(source, 'acme', 'first', 1);
+    await redis.cli('DEL', await redis.cli('KEYS', '*ledger*'));
+    await adjust(source, 'acme', 'second', 1);
+    await source.sluice.admin('POST', '/v1/limits/monthly/usage/acknowledgments', {});
+    await redis.cli('DEL', await redis.cli('KEYS', '*ledger*'));
+
+    await using target = await startOn(redis, 'target');
+    await restore(target, await backUp(source), { trafficStopped: true });
+
+    assert.ok((await readUsage(target)).incompleteSince);
+  });
+
+  it('fails, and marks an earlier period, if Redis loses data between two batches', async () => {
+    await using redis = await startRedis();
+    await using source = await startOn(redis, 'source');
+    await register(source, 'acme');
+    await adjust(source, 'acme', 'late', 3, 'last');
+    const backup = await backUp(source);
+
+    await using target = await startOn(redis, 'target');
+    const { startedAt } = await restore(target, backup, { isLast: false });
+    await restore(target, backup, { entries: [], isLast: false, startedAt });
+    await redis.cli('FLUSHALL');
+
+    const rest = restore(target, backup, { entries: [], isLast: false, startedAt });
+    await assert.rejects(rest, /503 .*lost data during the restore/);
+    assert.ok((await readUsage(target, 'last')).incompleteSince);
+  });
+
+  it('adds no adjustment to a quota that adjustments do not change', async () => {
+    await using redis = await startRedis();
+    await using shop = await startOn(redis, 'shop', { sharing: 'local' });
+    await register(shop, 'acme');
+    await shop.sluice.spend('/', 'acme', 1);
+    const backup = await backUp(shop);
+
+    await adjust(shop, 'acme', 'extra', 3);
+    await restore(shop, backup);
+
+    await shop.sluice.assertLeft('/', 'acme', 4);
+  });
+
   it('moves records and quotas into a fleet without Redis, and out of it', async () => {
     await using source = await start();
     await register(source, 'a', 'b', 'c', 'd');
@@ -233,6 +285,19 @@ describe('a restore', { concurrency: true }, () => {
       const entries = [{ kind: 'record', record }];
       await assert.rejects(restore(target, backup, { entries }), /400 .*a record is malformed/);
     }
+  });
+
+  it('aborts a backup during which Redis loses data', async () => {
+    await using redis = await startRedis();
+    await using source = await startOn(redis, 'source');
+    await register(source, 'acme');
+    await adjust(source, 'acme', 'extra', 1);
+
+    const response = await fetch(`${source.adminUrl}/v1/backup`);
+    // The backup now waits for several seconds, until all processes have sent their usage.
+    await redis.cli('FLUSHALL');
+
+    await assert.rejects(response.text());
   });
 
   it('writes no backup while Redis is down', async () => {

@@ -27,6 +27,8 @@ export interface BackupPart {
   restore(entries: readonly BackupEntry[], restore: Restore): Promise<Partial<RestoreReport>>;
   /** Runs after the last entry was restored. */
   finish?(restore: Restore): Promise<Partial<RestoreReport>>;
+  /** Resolves with whether the store has restarted, failed over or lost data since a Unix time. */
+  hasLostDataSince?(time: number): Promise<boolean>;
 }
 
 /** Adds up the counts of the same kind and reason. */

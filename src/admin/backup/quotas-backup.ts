@@ -152,7 +152,7 @@ export class QuotasBackup implements BackupPart {
   }
 
   /** Returns the calendar counters that a key can have under any plan, or under its override. */
-  #quotasOf({ plans }: Limit, key: string): Quota[] {
+  #quotasOf({ plans, sharing }: Limit, key: string): Quota[] {
     const { candidates } = plans.lookUp(key, [], [undefined]);
     const ownRates = candidates.flatMap(({ rates }) => rates ?? []);
     const total = candidates[0]?.total;
@@ -164,7 +164,7 @@ export class QuotasBackup implements BackupPart {
 
       const unlimited = this.#unlimited.get(policy) ?? { ...policy, limit: NO_LIMIT };
       this.#unlimited.set(policy, unlimited);
-      const period = policy.end === totalEnd ? total : undefined;
+      const period = sharing === 'redis' && policy.end === totalEnd ? total : undefined;
       quotas.set(counterPrefix, { counter: counterPrefix + key, policy: unlimited, period });
     }
     return [...quotas.values()];

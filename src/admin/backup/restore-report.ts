@@ -9,6 +9,9 @@ export const RestoreReportSchema = Type.Object({
     { description: 'The entries that this instance cannot hold.' },
   ),
   warnings: Type.Array(Type.String()),
+  startedAt: Type.Optional(
+    Type.Number({ description: 'Send it with all later batches of this restore.' }),
+  ),
   gap: Type.Optional(
     Type.Object(
       { from: Type.String({ format: 'date-time' }), to: Type.String({ format: 'date-time' }) },

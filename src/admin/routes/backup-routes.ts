@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { Type } from 'typebox';
 import { reasonOf } from '../../base/errors.ts';
+import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
@@ -30,6 +31,11 @@ const MAX_BATCH_BYTES = 2 * 1024 * 1024;
 const MAX_BATCH_ENTRIES = 1_000;
 /** All parts that an instance can lack are in Redis. */
 const NO_PART = 'an instance without Redis stores no usage';
+const LOST_DURING_RESTORE: Problem = {
+  status: 503,
+  detail: 'Redis has restarted, failed over or lost data during the restore',
+  hint: 'restore the backup again from its start',
+};
 
 const RestoreBody = Type.Object(
   {
@@ -42,6 +48,13 @@ const RestoreBody = Type.Object(
       maxItems: MAX_BATCH_ENTRIES,
       description: 'The next lines of the backup, in their order.',
     }),
+    startedAt: Type.Optional(
+      Type.Number({
+        description:
+          'From an earlier response of this restore. The call fails if Redis may have lost ' +
+          'earlier batches.',
+      }),
+    ),
     isLast: Type.Optional(Type.Boolean({ description: 'Set it in the last call of a restore.' })),
     trafficStopped: Type.Optional(
       Type.Boolean({
@@ -107,7 +120,7 @@ export function backupRoutes(app: AdminApp, deps: BackupRoutesDeps): void {
       },
     },
     async ({ body, by }) => {
-      const { createdAt, entries, isLast = false, trafficStopped = false } = body;
+      const { createdAt, startedAt, entries, isLast = false, trafficStopped = false } = body;
       const restore = { createdAt: Date.parse(createdAt), trafficStopped };
       if (Number.isNaN(restore.createdAt)) {
         const hint = 'copy it from the first line of the backup';
@@ -115,6 +128,11 @@ export function backupRoutes(app: AdminApp, deps: BackupRoutesDeps): void {
       }
 
       const report = await orUnavailable(restoreBatch(entries, isLast, restore, deps.backupParts));
+      const since = report.startedAt ?? startedAt;
+      if (since !== undefined && (await orUnavailable(hasLostData(since, deps.backupParts)))) {
+        throw new ProblemError(LOST_DURING_RESTORE);
+      }
+
       const fields = { by, createdAt, entries: entries.length, gap: report.gap };
       deps.logger.info(fields, isLast ? 'restore finished' : 'restore: batch merged');
       return report;
@@ -147,8 +165,18 @@ async function* linesOfBackup(createdAt: number, deps: BackupRoutesDeps): AsyncG
     }
   }
 
+  if (await hasLostData(createdAt, deps.backupParts)) {
+    throw new Error('Redis has restarted, failed over or lost data during the backup');
+  }
+
   const trailer: BackupTrailer = { kind: 'end', entries, sha256: checksum.digest('hex') };
   yield `${JSON.stringify(trailer)}\n`;
+}
+
+/** Resolves with whether the store of any part may have lost data since a Unix time. */
+async function hasLostData(since: number, parts: readonly BackupPart[]): Promise<boolean> {
+  const results = await Promise.all(parts.map((part) => part.hasLostDataSince?.(since)));
+  return results.includes(true);
 }
 
 /** Gives each part its entries, and combines the reports of the parts. */
@@ -170,10 +198,12 @@ async function restoreBatch(
   }
   for (const part of isLast ? parts : []) reports.push((await part.finish?.(restore)) ?? {});
 
+  const startedAt = reports.find((report) => report.startedAt !== undefined)?.startedAt;
   const gap = reports.findLast((report) => report.gap !== undefined)?.gap;
   return {
     skipped: sumSkipped(reports.flatMap(({ skipped = [] }) => skipped)),
     warnings: reports.flatMap(({ warnings = [] }) => warnings),
+    ...(startedAt !== undefined && { startedAt }),
     ...(gap !== undefined && { gap }),
   };
 }

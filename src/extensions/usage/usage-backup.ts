@@ -12,7 +12,13 @@ import type { RedisUsage } from './redis-usage.ts';
 import { periodOf } from './redis-usage.ts';
 import { scanGrowingSet, scanSet } from './set-scan.ts';
 import type { UsageOptions } from './usage-losses.ts';
-import { LABEL_PREFIX, PROCESS_PREFIX, redisKeyOf, USAGE_LIFETIME_MS } from './usage-tables.ts';
+import {
+  ADJUSTED_PREFIX,
+  LABEL_PREFIX,
+  PROCESS_PREFIX,
+  redisKeyOf,
+  USAGE_LIFETIME_MS,
+} from './usage-tables.ts';
 
 type BackupOptions = Pick<UsageOptions, 'clock' | 'runner' | 'keys'>;
 type Table = EntryOf<'usage'>['table'];
@@ -59,14 +65,17 @@ export class UsageBackup implements BackupPart {
         yield* this.#saveTable({ kind: 'usage', period, keptUntil, table });
       }
     }
-    for await (const page of this.#usage.ledger.pages()) {
-      yield page.map((adjustment) => ({ kind: 'adjustment', ...adjustment }));
-    }
+    yield* this.#saveAdjustments([...listed.keys()]);
     yield* this.#saveLabels();
 
     await this.#usage.completeness();
     const known = new Set(marks.map(({ loss }) => loss));
     yield (await this.#readMarks()).filter(({ loss }) => !known.has(loss));
+  }
+
+  async hasLostDataSince(time: number): Promise<boolean> {
+    await this.#usage.completeness();
+    return this.#usage.losses.disruptedAt > time;
   }
 
   /** Yields the IDs of the keys that have usage in the running periods of a limit. */
@@ -103,7 +112,7 @@ export class UsageBackup implements BackupPart {
   }
 
   async *#saveTable(set: Omit<EntryOf<'usage'>, 'name' | 'value'>): AsyncGenerator<BackupEntry[]> {
-    const { runner, keys, clock } = this.#options;
+    const { runner, keys } = this.#options;
     const redisKey = redisKeyOf(listedName(set.table, set.period), keys);
     let isEvicted = true;
     for await (const entries of scanGrowingSet(runner, redisKey)) {
@@ -112,7 +121,23 @@ export class UsageBackup implements BackupPart {
         .filter(({ member }) => !isProcess(member))
         .map(({ member, score }) => ({ ...set, name: member, value: score }));
     }
-    if (isEvicted) yield [{ kind: 'mark', loss: `period ${set.period}`, noticedAt: clock.now() }];
+    if (isEvicted) yield [this.#evictionMarkOf(set.period)];
+  }
+
+  /** A restore calculates the sums of the adjustments from the ledger, so they are not saved. */
+  async *#saveAdjustments(listedSets: readonly string[]): AsyncGenerator<BackupEntry[]> {
+    const unexplained = new Set(listedSets.filter((name) => name.startsWith(ADJUSTED_PREFIX)));
+    for await (const page of this.#usage.ledger.pages()) {
+      for (const { period } of page) unexplained.delete(ADJUSTED_PREFIX + period);
+      yield page.map((adjustment) => ({ kind: 'adjustment', ...adjustment }));
+    }
+    yield [...unexplained].map((sums) => this.#evictionMarkOf(sums.slice(ADJUSTED_PREFIX.length)));
+  }
+
+  /** The time serves as the number of the mark, so that no earlier acknowledgment covers it. */
+  #evictionMarkOf(period: string): EntryOf<'mark'> {
+    const noticedAt = Math.floor(this.#options.clock.now());
+    return { kind: 'mark', loss: `period ${noticedAt} ${period}`, noticedAt };
   }
 
   async *#saveLabels(): AsyncGenerator<BackupEntry[]> {
@@ -163,21 +188,34 @@ export class UsageBackup implements BackupPart {
     const { clock } = this.#options;
     // This entry precedes all usage, so even an interrupted restore leaves the mark of its gap.
     const [countedSince] = entriesOf('countedSince', entries);
-    if (countedSince !== undefined) {
-      // Processes that have survived a loss send their recent batches again. After the restore,
-      // these would add units that the backup already contains.
-      await sleep(clock, this.#usage.settlingMs);
-      await this.#markGap(restore);
-      await this.#storeMarks([], Math.floor(countedSince.at));
-    }
+    const start = countedSince && { startedAt: await this.#start(countedSince.at, restore) };
 
     for (const page of pagesOf(entriesOf('mark', entries), ENTRIES_PER_CALL)) {
       await this.#storeMarks(page);
     }
     const isKept = ({ keptUntil }: { keptUntil: number }): boolean => keptUntil > clock.now();
-    await this.#restoreUsage(entriesOf('usage', entries).filter(isKept));
+    const usage = entriesOf('usage', entries).filter(isKept);
+    await this.#restoreUsage(usage);
     await this.#restoreLabels(entriesOf('label', entries).filter(isKept));
-    return { warnings: await this.#restoreAdjustments(entriesOf('adjustment', entries)) };
+    const adjustments = entriesOf('adjustment', entries);
+    const warnings = await this.#restoreAdjustments(adjustments);
+
+    await this.#usage.losses.watchChanges([...usage, ...adjustments].map(({ period }) => period));
+    return { ...start, warnings };
+  }
+
+  /** Prepares for the first usage, and resolves with the time from which a loss would undo it. */
+  async #start(countedSince: number, restore: Restore): Promise<number> {
+    const { clock } = this.#options;
+    // Processes that have survived a loss send their recent batches again. After the restore,
+    // these would add units that the backup already contains.
+    await sleep(clock, this.#usage.settlingMs);
+    await this.#usage.completeness();
+
+    const startedAt = clock.now();
+    await this.#markGap(restore);
+    await this.#storeMarks([], Math.floor(countedSince));
+    return startedAt;
   }
 
   /** Resolves with a warning for each ID that has other values in Redis. */

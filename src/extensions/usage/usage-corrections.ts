@@ -65,12 +65,7 @@ export class UsageCorrections {
   async add(adjustments: readonly Adjustment[]): Promise<LedgerResult[]> {
     await this.#usage.completeness();
     const results = await this.#usage.ledger.add(adjustments);
-
-    for (const period of new Set(adjustments.map((each) => each.period))) {
-      if (totalNamed(period).end <= this.#options.clock.now()) this.#losses.noteAdjusted(period);
-    }
-    // A Redis that returns without the adjustments then lacks this watermark, too.
-    await this.#losses.checkWatermark();
+    await this.#losses.watchChanges(adjustments.map(({ period }) => period));
     return results;
   }
 
