@@ -5,7 +5,6 @@ import type { Config } from '../config/config.ts';
 import { planNamesOf } from '../config/config.ts';
 import type { EarlierDay, Team } from '../customers/records/record.ts';
 import type { RecordUpdate, UpdatedRecord } from '../customers/records/record-updates.ts';
-import type { Records } from '../customers/records/records.ts';
 import { teamId, teamKey } from '../customers/records/team-id.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
 import type { BillingDays } from '../limiter/plans/team-months.ts';
@@ -60,12 +59,6 @@ export function checkTeamChange({ name, fields: { plan } }: TeamChange, config: 
     `no limit has the plan ${JSON.stringify(plan)}`,
     `first add the plan to the plans setting of a limit${choice}`,
   );
-}
-
-/** Returns whether the team has a record with these values already. */
-export function changesNothing({ name, fields }: TeamChange, records: Records): boolean {
-  const team = records.teamNamed(name);
-  return team !== undefined && isDeepStrictEqual(team, withFields(team, fields));
 }
 
 /**

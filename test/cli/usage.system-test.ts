@@ -126,7 +126,7 @@ describe('sluice with a usage error: one line on stderr and exit code 2', {
       ['frobnicate'],
       new RegExp(
         'unknown command "frobnicate" \\(known: run, check, explain, schema, healthcheck, status, ' +
-          'top, block, unblock, quota, customer, replay, suggest\\)',
+          'top, block, unblock, quota, customer, team, usage, backup, restore, replay, suggest\\)',
       ),
     ],
     [['http://localhost:3000'], /unknown command \(to protect a service, use --upstream\)$/],

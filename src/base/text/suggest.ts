@@ -5,8 +5,8 @@ import { distance } from 'fastest-levenshtein';
 const MAX_CANDIDATES = 500;
 const MAX_WORD_LENGTH = 200;
 const CHARACTERS_PER_EDIT = 3;
-/** A hint lists at most this many candidates. */
-const MAX_LISTED = 16;
+/** A hint lists at most this many candidates, which is enough for all commands. */
+const MAX_LISTED = 20;
 
 /**
  * The candidate that `word` is probably a misspelling of, if any. They may differ in case, `-` and

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
@@ -99,6 +99,8 @@ async function startSite() {
   const { app, admin } = stack.use(await startShop({ ...config, redis }));
   const folder = temporaryFolder('examples');
   writeFileSync(join(folder, 'key.txt'), 'abc\n');
+  writeFileSync(join(folder, 'new-key.txt'), 'def\n');
+  writeFileSync(join(folder, 'customers.csv'), 'key,label,team\nabc,ACME Corp,acme\n');
 
   const get = (path: string, address: string, headers = {}): Promise<Reply> =>
     request({ port: app.port, path, headers: { 'X-Forwarded-For': address, ...headers } });
@@ -125,6 +127,8 @@ async function startSite() {
       const { expires } = (await admin('GET', path)).json() as { expires?: string };
       return expires === undefined ? Number.POSITIVE_INFINITY : Date.parse(expires) - Date.now();
     },
+    /** Returns the text of a file that a command has written. */
+    read: (file: string) => readFileSync(join(folder, file), 'utf8'),
     /** Runs a command that must succeed without a warning, and returns its output. */
     async type(command: string): Promise<string> {
       const { code, stdout, stderr } = await typeCommand(command, app.adminPort, folder);
@@ -205,6 +209,30 @@ const EXPECTATIONS: Readonly<Record<string, Expectation>> = {
     await assertStatus(site.call('abc'), 401);
     await assertStatus(site.call('other'), 200);
   },
+  async "customer rotate 'ACME Corp' --grace 7d < new-key.txt"(site, run) {
+    await addCustomers(site, { plan: 'pro' });
+    await run();
+    await assertQuotas(site, 'abc', PRO);
+    await assertQuotas(site, 'def', PRO);
+  },
+  async 'customer unrotate credential=sha256=ungWv48Bz-pBQUDeXa4iIw'(site, run) {
+    await addCustomers(site, { plan: 'pro' });
+    await site.type("sluice customer rotate 'ACME Corp' --grace 1s < new-key.txt");
+    await eventually(async () => (await site.call('abc')).status === 403);
+    await run();
+    await assertStatus(site.call('abc'), 200);
+  },
+  async 'customer import customers.csv --dry-run'(site, run) {
+    assert.match(await run(), /1 added/);
+    await assertStatus(site.call('abc'), 401);
+  },
+  async 'customer list --team acme --csv > acme.csv'(site, run) {
+    await addCustomers(site);
+    await run();
+    const csv = site.read('acme.csv');
+    assert.match(csv, /ACME Corp/);
+    assert.doesNotMatch(csv, /Globex/);
+  },
   async 'customer list'(site, run) {
     await addCustomers(site);
     const output = await run();
@@ -257,6 +285,7 @@ const EXPECTATIONS: Readonly<Record<string, Expectation>> = {
     assertAbout(await site.lifetimeOf(`/v1/blocked/${CLIENT}`), HOUR_MS);
   },
   "block 'ACME Corp'": blocksCustomer,
+  'block customer:team=acme': blocksCustomer,
   async 'block 192.0.2.9 198.51.100.0/24'(site, run) {
     await run();
     await assertStatus(site.visit('192.0.2.9'), 403);

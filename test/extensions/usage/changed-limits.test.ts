@@ -286,7 +286,7 @@ describe('the usage list after a change', () => {
     const [header, row] = await shop.csv('', 'renamed');
     assert.match(`${header} ${row}`, /,formerLimits,adjustedUnits .*,"quota","0"$/);
     await shop.use([{ units: 5 }]);
-    assert.match(String((await shop.csv('', 'renamed'))[1]), /^"acme",.*,"quota"$/);
+    assert.match(String((await shop.csv('', 'renamed'))[1]), /^"acme",.*,"quota","0"$/);
     assert.match(String(problemOf(await shop.call('', 'other')).hint), /with usage: quota/);
     assert.partialDeepStrictEqual((await shop.list()).usage, [{ label: 'acme', units: 100 }]);
 
