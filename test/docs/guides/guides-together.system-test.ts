@@ -218,7 +218,7 @@ const EXPECTATIONS: Readonly<Record<string, Expectation>> = {
   async 'customer unrotate credential=sha256=ungWv48Bz-pBQUDeXa4iIw'(site, run) {
     await addCustomers(site, { plan: 'pro' });
     await site.type("sluice customer rotate 'ACME Corp' --grace 1s < new-key.txt");
-    await eventually(async () => (await site.call('abc')).status === 403);
+    await eventually('the old key is refused', async () => (await site.call('abc')).status === 403);
     await run();
     await assertStatus(site.call('abc'), 200);
   },
