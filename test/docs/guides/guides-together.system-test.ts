@@ -218,6 +218,7 @@ const EXPECTATIONS: Readonly<Record<string, Expectation>> = {
   async 'customer unrotate credential=sha256=ungWv48Bz-pBQUDeXa4iIw'(site, run) {
     await addCustomers(site, { plan: 'pro' });
     await site.type("sluice customer rotate 'ACME Corp' --grace 1s < new-key.txt");
+    await site.type("sluice customer set 'ACME Corp' --label 'ACME new key'");
     await eventually('the old key is refused', async () => (await site.call('abc')).status === 403);
     await run();
     await assertStatus(site.call('abc'), 200);
