@@ -86,7 +86,7 @@ it('writes a private file without keys, and restores it only if it is intact', a
   await new Client(target).assertLeft('/', API_KEY, 2);
 });
 
-it('keeps a file that is no backup, or whose replacement is empty or incomplete', async () => {
+it('keeps a file that is not a backup, or whose replacement is empty or incomplete', async () => {
   const file = await writeBackup();
   const text = readFileSync(file, 'utf8');
   const [header] = text.split('\n');

@@ -154,7 +154,7 @@ export class UsageBackup implements BackupPart {
     }
   }
 
-  /** Nobody can clear a suspected loss or an unaccounted process later, so both become losses. */
+  /** A suspected loss or an unaccounted process cannot be cleared in a file, so each is a loss. */
   async #readMarks(): Promise<EntryOf<'mark'>[]> {
     const { keys } = this.#options;
     const spans = [

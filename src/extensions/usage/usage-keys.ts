@@ -23,7 +23,7 @@ export interface UsageKey {
   readonly isRegistered: boolean;
 }
 
-/** The problem for a name that means nobody. It does not repeat the name, which may be a secret. */
+/** The problem for an unknown name. It does not repeat the name, which may be a secret. */
 const UNKNOWN_CLIENT: Problem = {
   status: 404,
   detail: 'no customer or team has this name',
