@@ -5,7 +5,7 @@ import { checkCredential, isAuthorization } from '../request/credential-sources.
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { ClientReader } from './client-id.ts';
-import { blockId, clientId, clientReader, parseClient } from './client-id.ts';
+import { blockId, clientId, clientReader, networksAround, parseClient } from './client-id.ts';
 import type { JwtResult, JwtVerifier } from './jwt-verifier.ts';
 import type { ListedClient, ListedKinds, ListReaders } from './list-readers.ts';
 import { listReadersOf } from './list-readers.ts';
@@ -221,6 +221,24 @@ export class Callers {
     return this.#refusalOfBlocked(this.#readers.blocked, request, identity) !== undefined;
   }
 
+  /** Whether any client is blocked or has a rotated key. Otherwise, no client {@link isRevoked}. */
+  get hasRevocations(): boolean {
+    return this.#readers.blocked.length > 0;
+  }
+
+  /**
+   * Whether the client or the team with this ID is shut out: by a rotation, or by a block of
+   * itself, its team or a network around it. Only requests are compared with patterns and with
+   * files of addresses.
+   */
+  isRevoked(client: string): boolean {
+    if (this.#refusalOfClient(client) !== undefined || this.isInBlockedTeam(client)) return true;
+    if (!client.startsWith('ip=')) return false;
+
+    const networks = networksAround(client.slice('ip='.length), this.#readers.blockedLengths);
+    return networks.some((network) => this.#blockOf(network) !== undefined);
+  }
+
   /** Whether the customer with this ID belongs to a blocked team. */
   isInBlockedTeam(client: string): boolean {
     return blockedTeamOf(client, this.#deps.records, this.#config) !== undefined;
@@ -410,16 +428,6 @@ export function customerWith(
   const client = clientWith(key, limit);
   const customer = client === undefined ? undefined : records.ofClient('customer', client);
   return customer && records.withTeamPlan(customer);
-}
-
-/** Returns whether the key of a limit is a customer's key that {@link isRetired}. */
-export function isRetiredKey(key: string, limit: LimitConfig, records: Records): boolean {
-  if (records.size === 0) return false;
-  const [anyRotated] = records.clientsWith('rotation');
-  if (anyRotated === undefined) return false;
-
-  const client = clientWith(key, limit);
-  return client !== undefined && isRetired(client, records);
 }
 
 /** Returns the ID of the client that the key of a limit stands for. */

@@ -11,6 +11,9 @@ import type { Records } from './records/records.ts';
 import type { TeamSearch } from './team-blocks.ts';
 import { TEAM_KIND } from './team-blocks.ts';
 
+/** Matches the kind of a network, such as `ip/24`. */
+const NETWORK_KIND = /^ip\/(\d+)$/;
+
 /** A client that is blocked or exempt, or whose key has been rotated. */
 export type ListedClient = ClientRecordId<'block' | 'rotation' | 'exemption'>;
 
@@ -18,6 +21,8 @@ export type ListedClient = ClientRecordId<'block' | 'rotation' | 'exemption'>;
 export interface ListReaders {
   readonly blocked: readonly ClientReader[];
   readonly exempt: readonly ClientReader[];
+  /** The prefix lengths of the blocked networks. */
+  readonly blockedLengths: readonly number[];
   /** Whether some client is known by a claim of its token. */
   readonly needsToken: boolean;
   /** Whether some client is blocked by a claim of its token. */
@@ -48,6 +53,7 @@ export function listReadersOf(listed: readonly ListedClient[], teams: TeamSearch
   return {
     blocked: [...blocked.values()],
     exempt: Array.from(exempt, ([kind, read]) => exemptionReader(kind, read)),
+    blockedLengths: blockedKinds.flatMap((kind) => NETWORK_KIND.exec(kind)?.[1] ?? []).map(Number),
     needsToken: kinds.some(isClaim),
     blocksTokens: blockedKinds.some(isClaim),
     hasCredentials: kinds.includes('credential'),

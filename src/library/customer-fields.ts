@@ -1,10 +1,9 @@
 /** Describes a customer for the application, and finds the customer that a call's keys name. */
 import type { Config } from '../config/config.ts';
-import { blockId } from '../customers/client-id.ts';
+import type { Callers } from '../customers/callers.ts';
 import { clientsIn } from '../customers/key-owners.ts';
 import type { Customer } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
-import { clientsBlockedWith, isRetired } from '../customers/rotations.ts';
 import { remembered } from '../request/remembered.ts';
 import type { KeyTexts } from './key-texts.ts';
 import type { CustomerFields } from './types/index.d.ts';
@@ -25,13 +24,11 @@ export type CustomerFinder = (keys: KeyTexts) => CustomerFields | undefined;
  * Prepares the search for the keys of the limits. A revoked key names no customer, because an
  * application may take these fields as proof that the key is valid.
  */
-export function customerFinder({ limits, block }: Config, records: Records): CustomerFinder {
-  const blockedInFile = new Set(block.map(blockId));
-  const isBlocked = (client: string): boolean =>
-    blockedInFile.has(client) || records.ofClient('block', client) !== undefined;
-  const isRevoked = (client: string): boolean =>
-    isRetired(client, records) || clientsBlockedWith(client, records).some(isBlocked);
-
+export function customerFinder(
+  { limits }: Config,
+  records: Records,
+  callers: Callers | undefined,
+): CustomerFinder {
   const clientsByLimit = new Map(
     Array.from(limits, ([name, { key }]) => [name, remembered((text) => clientsIn(text, key))]),
   );
@@ -42,7 +39,7 @@ export function customerFinder({ limits, block }: Config, records: Records): Cus
     for (const [limit, key] of keys) {
       for (const customerId of clientsByLimit.get(limit)?.(key) ?? []) {
         const customer = records.ofClient('customer', customerId);
-        if (customer === undefined || isRevoked(customerId)) continue;
+        if (customer === undefined || callers?.isRevoked(customerId)) continue;
         return customerFields(customerId, records.withTeamPlan(customer));
       }
     }

@@ -36,8 +36,10 @@ export function findPlan(
   const readKey = keys === undefined ? limit.key.read(request, caller) : keys.get(limit.name);
   const isDisguisable = limit.hasSentKey && (readKey === undefined || mayContainToken(readKey));
   const key = isDisguisable ? decidingKeyOf(limit, subject, readKey) : readKey;
-  if (key !== undefined)
-    return { key, plan: limit.plans.ofRequest(key, request, caller, planName) };
+  if (key !== undefined) {
+    const denial = keys === undefined ? undefined : limit.plans.denialOfRevoked(key);
+    return { key, plan: denial ?? limit.plans.ofRequest(key, request, caller, planName) };
+  }
 
   // CORS preflights cannot contain credentials, so `whenMissing: deny` would deny all of them.
   if (isPreflight && limit.requiresKey) {
