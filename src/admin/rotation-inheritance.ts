@@ -101,14 +101,16 @@ function checkChoice(
   const team = blockedTeamOf(oldKey, deps.records, deps.config());
   if (!isKeyShutOut && team === undefined) return;
 
-  if (choice === undefined) {
-    const cause = isKeyShutOut ? 'the key is blocked or denied' : `its team is blocked (${team})`;
-    throw conflict(`${cause}, so say whether that carries over to the new key`, HOW_TO_CHOOSE);
-  }
-  if (choice === 'lift' && !isKeyShutOut) {
+  if (!isKeyShutOut && choice !== 'keep') {
     throw conflict(
       `the whole team is blocked (${team}), and a rotation does not lift that`,
       'unblock the team first, or send block: keep (--keep-block)',
+    );
+  }
+  if (choice === undefined) {
+    throw conflict(
+      'the key is blocked or denied, so say whether that carries over to the new key',
+      HOW_TO_CHOOSE,
     );
   }
   if (choice === 'keep' && isInFile && !isBlocked && !isShutOutByFile(newKey, deps)) {

@@ -305,7 +305,10 @@ describe('the rotation of a key that is shut out', () => {
   it('by its team cannot lift that', async () => {
     await using shop = await start();
     await shop.change('PUT', '/v1/blocked/customer:team=acme', {});
-    assertRefused(await shop.rotate('old', 'new', '1d'), 409, /team is blocked/);
+    const withoutChoice = await shop.rotate('old', 'new', '1d');
+    assertRefused(withoutChoice, 409, /team is blocked/);
+    assert.match(withoutChoice.text(), /--keep-block/);
+    assert.doesNotMatch(withoutChoice.text(), /--lift-block/);
     assertRefused(await shop.rotate('old', 'new', '1d', 'lift'), 409, /does not lift/);
 
     assert.equal(bodyOf(await shop.rotate('old', 'new', '1d', 'keep'))['blocked'], true);
