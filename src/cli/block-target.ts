@@ -12,13 +12,14 @@ import type { ClientPattern, LimitConfig } from '../config/config.ts';
 import { copiedKeyErrorOf } from '../config/copied-keys.ts';
 import { formatSource, readKeyPart, SEVERAL_PARTS } from '../config/key-sources.ts';
 import { wildcardErrorOf } from '../config/user-agent-patterns.ts';
-import { blockId, readBlockOrId } from '../customers/client-id.ts';
+import { blockId, readBlockOrId, writtenId } from '../customers/client-id.ts';
 import { AdminResponseError, callAdmin, listClients } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { clientOf, unknownClientError, withoutNotes } from './client-argument.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
 import { AmbiguousName } from './customer-lookup.ts';
 import { usageError } from './program.ts';
+import { shellWord } from './shell-word.ts';
 
 const COMMA_HINT = 'to name several clients, pass them as separate arguments, without commas';
 const BLOCK_PART_HINT = 'a block applies on all routes, and names one part';
@@ -131,7 +132,10 @@ async function lookUpTarget(
   throw unknownClientError(text, cause);
 }
 
-/** A label that a team shares with one of its keys is ambiguous, because the blocks differ. */
+/**
+ * A label that a team shares with one of its keys is ambiguous, because the blocks differ.
+ * @throws SluiceError SLUICE_USAGE if the text is only the name of a team
+ */
 async function findCustomersAndTeams(
   admin: AdminListener,
   text: string,
@@ -139,10 +143,19 @@ async function findCustomersAndTeams(
   const options = { method: 'POST', body: { text }, field: 'clients' } as const;
   const response = await callAdmin(admin, '/v1/customers/search', options);
   // An instance of an earlier version lists no teams.
-  const { clients, teams = [] } = response as {
+  const {
+    clients,
+    teams = [],
+    namedTeam,
+  } = response as {
     readonly clients: readonly ListedCustomer[];
     readonly teams?: readonly ListedCustomer[];
+    readonly namedTeam?: string;
   };
+  if (namedTeam !== undefined) {
+    const id = shellWord(writtenId(namedTeam));
+    throw usageError(`this is the name of a team (for all keys of that team, write ${id})`);
+  }
   return [...teams, ...clients];
 }
 

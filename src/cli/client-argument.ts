@@ -9,6 +9,9 @@ import { SEVERAL_PARTS } from '../config/key-sources.ts';
 import { readBlockOrId } from '../customers/client-id.ts';
 import { usageError } from './program.ts';
 
+/** Commands do not take a bare key, and after a leak, the key may be all that an operator has. */
+export const ID_OF_KEY_HINT = 'if this is an API key, sluice quota KEY prints its ID';
+
 /** Matches the first hash of a text, and all that follows it. */
 const FROM_HASH = /sha256=.*/s;
 /** Matches text that is meant as an address or as a block of addresses. */
@@ -92,11 +95,13 @@ export function unknownClientError(text: string, cause: string): SluiceError {
     return usageError(`${message} (${hint})`);
   }
 
+  const keyHint = HASHED.test(text) ? '' : `${ID_OF_KEY_HINT}; `;
   const example = HASHED.test(text)
     ? `header:x-api-key=${text}`
     : 'customer:team=acme, header:x-tenant=acme or jwt:sub=42';
   return usageError(
-    `${cause} (any other client is an IP address, a network, or one value with its source; ` +
+    `${cause} (${keyHint}` +
+      'any other client is an IP address, a network, or one value with its source; ' +
       'sluice top shows the source after "by"; a key without a prefix is from the first source; ' +
       `write source=value, such as ${example})`,
   );

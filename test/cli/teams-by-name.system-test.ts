@@ -53,6 +53,21 @@ describe('sluice block', () => {
     assert.equal(await shop.statusOf('ada'), 200);
   });
 
+  it('suggests the ID for the bare name of a team, with or without a record', async () => {
+    await using shop = await start();
+    await shop.admin('PUT', '/v1/customers/bob', { team: 'Müller Söhne' });
+    for (const [name, id] of [
+      ['acme', 'customer:team=acme'],
+      ['Müller Söhne', 'customer:team=M%C3%BCller%20S%C3%B6hne'],
+    ] as const) {
+      const { code, stderr } = await shop.run('block', name);
+      assert.equal(code, 2);
+      assert.ok(stderr.includes('is the name of a team') && stderr.includes(id), stderr);
+      assert.doesNotMatch(stderr, /sluice top/);
+    }
+    assert.deepEqual([await shop.statusOf('ada'), await shop.statusOf('bob')], [200, 200]);
+  });
+
   it('warns of a team without keys, and names the team that has this label', async () => {
     await using shop = await start();
     const { stderr } = await shop.run('block', 'customer:team=ACME Corp', 'customer:team=acne');
@@ -114,4 +129,37 @@ it('a label means the new key after a rotation, and the old key shows its state'
     assert.equal(unblocked.code, code);
     assert.match(unblocked.stderr, /has been rotated, so it is still refused/);
   }
+});
+
+it('block and rotate say how to get the ID of a leaked key, and that way works', async () => {
+  await using shop = await start();
+  const leaked = 'sk_705f0c1d9a';
+  await shop.admin('PUT', `/v1/customers/${leaked}`, { label: 'Bob' });
+  const rotate = (name: string) =>
+    runSluice(
+      ['customer', 'rotate', name, '--grace', '0s', '--admin', `127.0.0.1:${shop.app.adminPort}`],
+      { input: 'sk_27e1b3c4d5\n' },
+    );
+
+  for (const { stderr } of [await shop.run('block', leaked), await rotate(leaked)]) {
+    assert.match(stderr, /sluice quota KEY prints its ID/);
+    assert.ok(!stderr.includes(leaked), stderr);
+  }
+
+  const [id = ''] = (await shop.run('quota', leaked)).stdout.split(' ');
+  assert.equal(id, `credential=${hashText(leaked)}`);
+  assert.equal((await rotate(id)).code, 0);
+  assert.equal(await shop.statusOf(leaked), 403);
+});
+
+it('team set names a team that looks like a team without keys', async () => {
+  await using shop = await start();
+  await shop.admin('PUT', '/v1/customers/bob', { team: 't0001' });
+  await shop.admin('PUT', '/v1/teams/Initech', {});
+  const warningOf = async (name: string) =>
+    (await shop.run('team', 'set', name, '--plan', 'pro')).stderr;
+
+  assert.match(await warningOf('T0001'), /looks like the team t0001, but/);
+  assert.match(await warningOf('initech.'), /looks like the team Initech, but/);
+  assert.deepEqual([await warningOf('t0001'), await warningOf('t0002')], ['', '']);
 });

@@ -13,6 +13,7 @@ import { formatSource, identifiesClient, readSource } from '../../config/key-sou
 import { clientId, idOfValue, parseClient } from '../../customers/client-id.ts';
 import { isSameLabel } from '../../customers/records/label-index.ts';
 import { hasExpired } from '../../customers/records/record-replica.ts';
+import { teamId } from '../../customers/records/team-id.ts';
 import { isReplaced, rotationStateOf } from '../../customers/rotations.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
@@ -34,7 +35,7 @@ import {
 import { confirmChanges, storeChange } from '../record-changes.ts';
 import { checkFields, idOfClient, invalid, refuseUnclearSource } from '../record-checks.ts';
 import { RotationState } from '../rotation-schema.ts';
-import { LabeledTeams, teamsWithLabel } from '../search/team-search.ts';
+import { isKnownTeam, LabeledTeams, teamsWithLabel } from '../search/team-search.ts';
 
 const MAX_KEY_LENGTH = 8_192;
 
@@ -71,6 +72,9 @@ const Search = Type.Object(
 const Found = Type.Object({
   clients: Type.Array(ListedCustomer, { maxItems: PAGE_SIZE }),
   teams: Type.Optional(LabeledTeams),
+  namedTeam: Type.Optional(
+    Type.String({ description: 'If nothing else matches, the ID of the team with this name.' }),
+  ),
 });
 
 /** Changes of some fields of a customer. */
@@ -147,7 +151,12 @@ function addSearch(app: AdminApp, deps: AdminDeps): void {
     );
 
     const teams = findTeams();
-    return { clients: customersNamed(text, deps), ...(teams.length > 0 && { teams }) };
+    const clients = customersNamed(text, deps);
+    if (teams.length > 0) return { clients, teams };
+
+    const namedTeam = teamId(text);
+    const isTeam = clients.length === 0 && isKnownTeam(namedTeam, deps.records);
+    return isTeam ? { clients, namedTeam } : { clients };
   });
 }
 

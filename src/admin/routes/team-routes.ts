@@ -8,6 +8,7 @@ import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { ClientRecordId, Team } from '../../customers/records/record.ts';
 import { teamId } from '../../customers/records/team-id.ts';
+import { lookOfTeam } from '../../customers/team-look.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
@@ -143,7 +144,8 @@ async function changeTeam(
   const { before, after } = updated;
   assert.ok(after !== null, 'an edit deletes no team');
 
-  const { outcome } = await confirmChanges(request, [updated], deps);
+  const warnings = lookAlikeWarnings(change.name, deps);
+  const { outcome } = await confirmChanges(request, [updated], deps, warnings);
   return {
     ...(before !== undefined && !before.isRemoved && { before: fieldsOf(before) }),
     after: fieldsOf(after),
@@ -213,6 +215,19 @@ function refuseLabelAsName(name: string, deps: AdminDeps): void {
     `this is the label of the team ${labeled.name}, and no team has this name`,
     'use the name of that team, or first add a key to the new team',
   );
+}
+
+/** A team without keys may be a misspelling of another team, which the change has then missed. */
+function lookAlikeWarnings(name: string, { records }: AdminDeps): string[] {
+  if (records.hasTeamKeys(name)) return [];
+
+  const look = lookOfTeam(name);
+  const other = records.teamNames().find((each) => each !== name && lookOfTeam(each) === look);
+  if (other === undefined) return [];
+  return [
+    `this team looks like the team ${other}, but is a separate team without keys ` +
+      '(if you meant that team, repeat the change with its name, and remove this team)',
+  ];
 }
 
 function teamLabeled(text: string, { records }: AdminDeps): Team | undefined {

@@ -411,6 +411,15 @@ export class Records {
     return this.#clients.customer.get(member)?.team;
   }
 
+  /** Yields the names of the teams that have a customer or a record. A name can occur twice. */
+  *teamNames(): Generator<string> {
+    for (const team of this.#teamIndex().keys()) {
+      const name = this.nameOfTeam(team);
+      if (name !== undefined) yield name;
+    }
+    for (const { name } of this.#clients.team.values()) yield name;
+  }
+
   #teamIndex(): TeamIndex {
     if (this.#teams === undefined) {
       this.#teams = new TeamIndex();

@@ -31,6 +31,11 @@ export class TeamIndex {
     if (members?.size === 0) this.#teams.delete(teamKey(team));
   }
 
+  /** Returns the teams that have members, as keys write them. */
+  keys(): Iterable<string> {
+    return this.#teams.keys();
+  }
+
   /** Returns the IDs of all members of the team with this name. */
   membersOf(name: string): string[] {
     const byPlan = this.#teams.get(teamKey(name))?.values() ?? [];
