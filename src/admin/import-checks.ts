@@ -1,6 +1,6 @@
 /** Compares the entries of an import with the current records, and checks what they change. */
 import { writtenId } from '../customers/client-id.ts';
-import type { Customer } from '../customers/records/record.ts';
+import type { Customer, RecordChange, Team } from '../customers/records/record.ts';
 import type { RecordUpdate } from '../customers/records/record-updates.ts';
 import { teamId } from '../customers/records/team-id.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
@@ -12,12 +12,20 @@ import type { CustomerEntry, CustomerFields, EntryResult, TeamEntry } from './im
 import { CUSTOMER_FIELDS, TEAM_FIELDS } from './import-entries.ts';
 import type { ImportKeys } from './import-keys.ts';
 import { invalid } from './record-checks.ts';
+import type { Fixes } from './record-warnings.ts';
+import { whyWithoutEffect } from './record-warnings.ts';
 import { checkNewFields } from './routes/customer-routes.ts';
 import type { TeamChange } from './team-changes.ts';
-import { checkTeamChange } from './team-changes.ts';
+import { checkTeamChange, teamUpdates } from './team-changes.ts';
+import { effectsOfTeam } from './team-effects.ts';
 
 /** Matches the usual words in front of a key in the Authorization header. */
 const SCHEME = /^(?:bearer|basic|token|api-?key) +/i;
+
+const SHEET_FIXES: Fixes = {
+  missingTeam: 'name its team in the column team',
+  dayOfTeam: 'move the day to the column teamFirstDay, and leave firstDay empty',
+};
 
 /** The result of an entry, with the change to store unless the entry is unchanged or invalid. */
 export interface CheckedEntry<Change> {
@@ -45,7 +53,9 @@ export function checkCustomerEntry(
     refuseRotated(client, deps);
     const current = deps.records.ofClient('customer', client);
     const fields = differingFields(entry, current, CUSTOMER_FIELDS);
-    const result = resultOf(client, current, fields);
+    const value = withoutNulls({ ...current, ...fields });
+    const warnings = warningsOf({ kind: 'customer', client, value }, deps);
+    const result = { ...resultOf(client, current, fields), ...warnings };
     if (result.result === 'unchanged') return { result };
 
     if (current === undefined && !hasSource) refuseLabelAsKey(entry, deps);
@@ -63,7 +73,10 @@ export function checkTeamEntry(entry: TeamEntry, deps: AdminDeps): CheckedEntry<
   const { name } = entry;
   const current = deps.records.teamNamed(name);
   const fields = differingFields(entry, current, TEAM_FIELDS);
-  const result = resultOf(teamId(name), current, fields);
+  const client = teamId(name);
+  const value = { ...current, ...fields, name };
+  const warnings = warningsOf({ kind: 'team', client, value }, deps);
+  const result = { ...resultOf(client, current, fields), ...warnings };
   if (result.result === 'unchanged') return { result };
 
   try {
@@ -73,6 +86,45 @@ export function checkTeamEntry(entry: TeamEntry, deps: AdminDeps): CheckedEntry<
   } catch (error) {
     return { result: invalidResult(error, entry, undefined) };
   }
+}
+
+/** Returns the results of checked teams as if they had been stored now. It stores nothing. */
+export async function previewTeams(
+  teams: readonly CheckedEntry<TeamChange>[],
+  deps: AdminDeps,
+): Promise<EntryResult[]> {
+  const changes = teams.flatMap(({ change }) => change ?? []);
+  const updates = await teamUpdates(changes, deps);
+  const updatesByChange = new Map(changes.map((change, i) => [change, updates[i]]));
+
+  return teams.map((team) => {
+    const update = team.change && updatesByChange.get(team.change);
+    if (team.change === undefined || update === undefined) return team.result;
+    try {
+      const after = update.compute(deps.records.ofClient('team', teamId(team.change.name)));
+      return withFirstMonths(team, after ?? undefined, deps);
+    } catch (error) {
+      return invalidResult(error, {}, undefined);
+    }
+  });
+}
+
+/** Returns the result of a team whose value is `after`, and says when a postponed day begins. */
+export function withFirstMonths(
+  { result, change }: CheckedEntry<TeamChange>,
+  after: Team | undefined,
+  deps: AdminDeps,
+): EntryResult {
+  if (change?.fields.firstDay === undefined || after === undefined) return result;
+
+  const { firstMonths } = effectsOfTeam(after, deps);
+  return firstMonths === undefined ? result : { ...result, firstMonths };
+}
+
+/** Unchanged entries have warnings too, so that the repetition of a stopped import shows all. */
+function warningsOf(change: RecordChange, deps: AdminDeps): Pick<EntryResult, 'warnings'> {
+  const warnings = whyWithoutEffect(change, deps.config(), deps.clock, SHEET_FIXES);
+  return warnings.length === 0 ? {} : { warnings };
 }
 
 function updateOf(client: string, fields: CustomerFields, deps: AdminDeps): RecordUpdate<Customer> {

@@ -5,6 +5,8 @@ import type { Customer } from '../customers/records/record.ts';
 export const MAX_BATCH_ENTRIES = 500;
 /** The length of the longest key, ID or hash in an entry. */
 export const MAX_IMPORTED_KEY_LENGTH = 8_192;
+/** Matches a SHA-256 in hexadecimal. PostgreSQL and MySQL write a prefix. */
+export const HEX_DIGEST = /^(?:\\x|0x)?([0-9a-f]{64})$/i;
 
 /** The fields of a customer that an import can change. */
 export const CUSTOMER_FIELDS = ['label', 'team', 'plan', 'firstDay', 'expires'] as const;
@@ -44,7 +46,9 @@ export interface EntryResult {
   readonly cleared?: string[];
   /** For an invalid entry, the cause, followed by the fix in parentheses. It contains no key. */
   readonly error?: string;
-  /** For a stored team whose new billing day begins later, its first month under each limit. */
+  /** For a valid entry, why it has no effect, or why its requests are denied. */
+  readonly warnings?: string[];
+  /** For a team whose new billing day begins later, its first month under each limit. */
   readonly firstMonths?: { limit: string; from: string; to: string }[];
 }
 
@@ -52,5 +56,6 @@ export interface EntryResult {
 export interface ImportResults {
   readonly teams: EntryResult[];
   readonly customers: EntryResult[];
+  /** Present if the batch is stored, but could not be saved to the disk. */
   readonly warning?: string;
 }

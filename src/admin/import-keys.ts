@@ -7,11 +7,10 @@ import { idOfValue, parseClient, readClientOrId } from '../customers/client-id.t
 import { hashText } from '../request/keys/key-hash.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { CustomerNames } from './import-entries.ts';
+import { HEX_DIGEST } from './import-entries.ts';
 import { idOfClient, invalid } from './record-checks.ts';
 import { idOfKey, sourceNamed } from './routes/customer-routes.ts';
 
-/** Matches 32 bytes in hexadecimal. PostgreSQL and MySQL write a prefix. */
-const HEX_DIGEST = /^(?:\\x|0x)?([0-9a-f]{64})$/i;
 /** Matches 32 bytes in either alphabet of Base64. */
 const BASE64_DIGEST = /^[\w+/-]{43}=?$/;
 /** An ID contains this many bytes of the hash, as `hashText` writes them. */

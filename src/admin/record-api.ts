@@ -181,7 +181,7 @@ export async function logAndSave(
     for (const change of page) {
       logger.info({ by, record: formatRecordId(change), value: change.value }, 'record changed');
 
-      const reason = whyWithoutEffect(change, deps.config(), clock);
+      const [reason] = whyWithoutEffect(change, deps.config(), clock);
       const name = change.kind === 'override' ? change.key : change.client;
       if (reason !== undefined) withoutEffect.push(`${name}: ${reason}`);
     }

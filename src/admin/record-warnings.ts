@@ -13,25 +13,45 @@ import { hasExpired } from '../customers/records/record-replica.ts';
 import { countsByTeam, usesFirstDayOfTeam } from '../limiter/plans/team-months.ts';
 import { usageUnitOf } from '../limiter/plans/usage-periods.ts';
 
-/** Returns why a change sets a record or a field without effect, or `undefined` if it does not. */
+/** The fixes that depend on whether the user has typed a command or has imported a file. */
+export interface Fixes {
+  readonly missingTeam: string;
+  readonly dayOfTeam: string;
+}
+
+const COMMAND_FIXES: Fixes = {
+  missingTeam: 'give it a team, as with sluice customer set --team',
+  dayOfTeam: 'use sluice team set --first-day instead',
+};
+
+/** Returns all reasons why a change sets a record or a field without effect. */
 export function whyWithoutEffect(
   change: RecordChange,
   config: Config,
   clock: Clock,
-): string | undefined {
-  if (change.value === null) return undefined;
-  if (hasExpired(change.value, clock)) return 'expires is in the past, so the record has ended';
-  if (change.kind === 'override') return undefined;
-  if (change.kind === 'team') return whyTeamIsUnused(change.value, config);
-  if (change.kind !== 'customer') return whyClientIsNotFound(change, config);
+  fixes: Fixes = COMMAND_FIXES,
+): string[] {
+  if (change.value === null) return [];
+  if (hasExpired(change.value, clock)) return ['expires is in the past, so the record has ended'];
+  if (change.kind === 'override') return [];
+  if (change.kind === 'team') return present(whyTeamIsUnused(change.value, config));
+  if (change.kind !== 'customer') return present(whyClientIsNotFound(change, config));
 
   const { client, value } = change;
-  const denials = config.limits.values().map((limit) => whyTeamIsRequired(value, limit));
-  return whyCustomerIsUnused(client, value, config) ?? denials.find(Boolean);
+  const denials = config.limits.values().map((limit) => whyTeamIsRequired(value, limit, fixes));
+  return present(whyCustomerIsUnused(client, value, config, fixes), denials.find(Boolean));
+}
+
+function present(...reasons: readonly (string | undefined)[]): string[] {
+  return reasons.filter((reason) => reason !== undefined);
 }
 
 /** Returns an explanation if a limit denies the requests of a customer because it has no team. */
-export function whyTeamIsRequired({ team }: Customer, limit: LimitConfig): string | undefined {
+export function whyTeamIsRequired(
+  { team }: Customer,
+  limit: LimitConfig,
+  fixes: Fixes = COMMAND_FIXES,
+): string | undefined {
   const { name, key, mode, whenMissing } = limit;
   const needsTeam = key.some((sources) => sources.every(({ kind }) => kind === 'customer'));
   const isDenied = team === undefined && needsTeam && whenMissing === 'deny' && mode !== 'shadow';
@@ -39,7 +59,7 @@ export function whyTeamIsRequired({ team }: Customer, limit: LimitConfig): strin
 
   return (
     `the customer has no team, so it is denied wherever the limit "${name}" applies ` +
-    '(give it a team, as with sluice customer set --team)'
+    `(${fixes.missingTeam})`
   );
 }
 
@@ -47,6 +67,7 @@ function whyCustomerIsUnused(
   client: string,
   { team, firstDay }: Customer,
   { customers = [], limits }: Config,
+  fixes: Fixes,
 ): string | undefined {
   if (!customers.some((source) => isReadFrom(client, source))) {
     // Reports and billing months also use the record of any client by which a limit counts.
@@ -64,7 +85,7 @@ function whyCustomerIsUnused(
   if (firstDay === undefined || limits.values().some(usesFirstDayOfCustomer)) return undefined;
   const noEffect =
     'firstDay has no effect until a limit has a monthly rate and does not count by team';
-  return team === undefined ? noEffect : `${noEffect} (use sluice team set --first-day instead)`;
+  return team === undefined ? noEffect : `${noEffect} (${fixes.dayOfTeam})`;
 }
 
 function usesFirstDayOfCustomer(limit: LimitConfig): boolean {

@@ -1,6 +1,6 @@
 /** The customers and teams of a file, and what is wrong with its rows. */
 import type { CustomerEntry, TeamEntry } from '../admin/import-entries.ts';
-import { CUSTOMER_FIELDS } from '../admin/import-entries.ts';
+import { CUSTOMER_FIELDS, HEX_DIGEST } from '../admin/import-entries.ts';
 import type { CsvFile, CsvFormat, CsvRow } from './csv-file.ts';
 import type { Cells, Column } from './customer-import-cells.ts';
 import {
@@ -11,6 +11,8 @@ import {
   TEAM_COLUMNS,
   teamOf,
 } from './customer-import-cells.ts';
+import type { RowName, RowWarning } from './customer-import-messages.ts';
+import { groupWarnings } from './customer-import-messages.ts';
 
 /** The largest number of customers with which Sluice is tested. */
 const SUPPORTED_CUSTOMERS = 100_000;
@@ -22,6 +24,15 @@ const EASILY_OVERLOOKED = /\s|[.,;:]$/g;
 const HASH_WARNING =
   'a sha256 matches no request if its key contains "=", ",", "%", a space or a character ' +
   'outside ASCII, or if the hash has a salt (try one real key before you move the traffic)';
+const NUMERIC_KEY_WARNING =
+  'the key has only digits (compare it with the original, because spreadsheets drop leading ' +
+  'zeros and round after 15 digits)';
+const HASH_AS_KEY_WARNING =
+  'the key looks like a SHA-256, but clients must send exactly this value ' +
+  '(if it is the hash of the real key, move it to the column sha256)';
+const SIMILAR_TEAM_WARNING =
+  'the team looks like that of an earlier row, but is another team with a separate quota ' +
+  '(if they are one team, spell its name the same way in all rows)';
 
 /** The format of a file of customers. */
 export const CUSTOMER_FORMAT: CsvFormat<Column> = {
@@ -30,13 +41,6 @@ export const CUSTOMER_FORMAT: CsvFormat<Column> = {
   maxRows: SUPPORTED_CUSTOMERS,
   maxRowsHint: 'Sluice supports at most that many customers',
 };
-
-/** A row, as messages name it. */
-export interface RowName {
-  readonly number: number;
-  /** It is undefined if the row has no label, or if its label could reveal a key. */
-  readonly label?: string | undefined;
-}
 
 /** An entry, with the row that it comes from. The row of a team is the first that describes it. */
 export interface SheetEntry<Entry> {
@@ -75,7 +79,12 @@ export class CustomerSheet {
     // The cells of these rows may have moved, so their label may be a key.
     for (const { number, message } of errors) this.reject({ number }, message);
     for (const row of rows) this.#add(row);
-    this.warnings = [...warnings, ...keyWarnings(rows), ...teamWarnings(rows)];
+    const hasHashes = rows.some(({ cells }) => cells.sha256 && !cells.key);
+    this.warnings = [
+      ...warnings,
+      ...(hasHashes ? [HASH_WARNING] : []),
+      ...groupWarnings([...rows.flatMap(keyWarnings), ...teamWarnings(rows)]),
+    ];
   }
 
   get teams(): SheetEntry<TeamEntry>[] {
@@ -111,8 +120,9 @@ export class CustomerSheet {
     return false;
   }
 
-  #add({ number, cells }: CsvRow<Column>): void {
-    const row = { number, label: safeLabelOf(cells) };
+  #add(csvRow: CsvRow<Column>): void {
+    const { cells } = csvRow;
+    const row = rowNameOf(csvRow);
     try {
       this.customers.push({ row, entry: customerOf(cells) });
       const team = teamOf(cells);
@@ -145,6 +155,10 @@ export class CustomerSheet {
   }
 }
 
+function rowNameOf({ number, cells }: CsvRow<Column>): RowName {
+  return { number, label: safeLabelOf(cells) };
+}
+
 /** Some people label a customer with its key. If the key has a space, the two may be swapped. */
 function safeLabelOf({ label, key }: Cells): string | undefined {
   if (!label || !key) return label || undefined;
@@ -153,27 +167,21 @@ function safeLabelOf({ label, key }: Cells): string | undefined {
   return maySwap || label.includes(key) ? undefined : label;
 }
 
-function keyWarnings(rows: readonly CsvRow<Column>[]): string[] {
-  const hasHashes = rows.some(({ cells }) => cells.sha256 && !cells.key);
-  const warnings = hasHashes ? [HASH_WARNING] : [];
-
-  const numeric = rows.find(({ cells }) => NUMBER.test(cells.key ?? ''));
-  if (numeric !== undefined) {
-    warnings.push(
-      `some keys have only digits, as in row ${numeric.number} (compare them with the originals, ` +
-        'because spreadsheets drop leading zeros and round after 15 digits)',
-    );
-  }
-  return warnings;
+/** These are not errors, because real keys can have the same forms. */
+function keyWarnings(row: CsvRow<Column>): RowWarning[] {
+  const { key = '' } = row.cells;
+  if (NUMBER.test(key)) return [{ row: rowNameOf(row), message: NUMERIC_KEY_WARNING }];
+  if (HEX_DIGEST.test(key)) return [{ row: rowNameOf(row), message: HASH_AS_KEY_WARNING }];
+  return [];
 }
 
 /**
  * Names that only look alike are different teams, each with a quota and an invoice of its own. They
  * are not errors, because generated names can differ only in case.
  */
-function teamWarnings(rows: readonly CsvRow<Column>[]): string[] {
+function teamWarnings(rows: readonly CsvRow<Column>[]): RowWarning[] {
   const firstRows = new Map<string, CsvRow<Column>>();
-  const pairs = new Map<string, string>();
+  const warnings = new Map<string, RowWarning>();
   for (const row of rows) {
     const { team } = row.cells;
     if (!team) continue;
@@ -181,14 +189,10 @@ function teamWarnings(rows: readonly CsvRow<Column>[]): string[] {
     const look = team.normalize('NFKC').toLowerCase().replace(EASILY_OVERLOOKED, '');
     const first = firstRows.get(look) ?? row;
     firstRows.set(look, first);
-    if (first.cells.team !== team && !pairs.has(team)) {
-      pairs.set(team, `rows ${first.number} and ${row.number}`);
-    }
+    if (first.cells.team === team || warnings.has(team)) continue;
+
+    const detail = `like row ${first.number}`;
+    warnings.set(team, { row: rowNameOf(row), message: SIMILAR_TEAM_WARNING, detail });
   }
-  return Array.from(
-    pairs.values(),
-    (pair) =>
-      `the teams in ${pair} look alike, but are two teams with separate quotas ` +
-      '(if they are one team, spell its name the same way in all rows)',
-  );
+  return [...warnings.values()];
 }

@@ -17,7 +17,9 @@ import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import { readCsvFile } from './csv-file.ts';
 import { printResult } from './customer.ts';
-import type { RowName, SheetEntry } from './customer-import-sheet.ts';
+import type { RowWarning } from './customer-import-messages.ts';
+import { formatCount, groupWarnings, nameOf } from './customer-import-messages.ts';
+import type { SheetEntry } from './customer-import-sheet.ts';
 import { CUSTOMER_FORMAT, CustomerSheet } from './customer-import-sheet.ts';
 import { printError } from './program.ts';
 
@@ -26,6 +28,10 @@ const MAX_BATCH_BYTES = 1024 * 1024;
 /** The instance may wait 2 s for the latest changes, and 8 s for a save. */
 const BATCH_TIMEOUT_MS = 30_000;
 const CLEAR_LINE = '\r\x1b[K';
+
+const LATER_DAY_WARNING =
+  'the team gets its new billing day only when its current month ends, and the first new month ' +
+  'has the whole quota';
 
 /** The flags of `sluice customer import`. */
 export interface ImportFlags {
@@ -57,12 +63,14 @@ export function importCustomersCommand(path: string, flags: ImportFlags): Promis
   return printResult(async () => {
     const sheet = new CustomerSheet(await readCsvFile(path, CUSTOMER_FORMAT));
     const plan = await check(sheet, target).finally(clearProgress);
-    for (const warning of sheet.warnings) printError(`warning: ${warning}`);
+    printWarnings([...sheet.warnings, ...entryWarnings(plan)]);
     refuseBadRows(sheet);
-    if (flags.dryRun) return `${changedRows(plan)}${summaryOf(plan)}dry run: nothing was changed\n`;
+    if (flags.dryRun) {
+      printWarnings(laterDayWarnings(plan.teams));
+      return `${changedRows(plan)}${summaryOf(plan)}dry run: nothing was changed\n`;
+    }
 
-    const warnings = await store(plan, target).finally(clearProgress);
-    for (const warning of warnings) printError(`warning: ${warning}`);
+    printWarnings(await store(plan, target).finally(clearProgress));
     return summaryOf(plan);
   });
 }
@@ -111,20 +119,19 @@ function refuseBadRows({ badRows }: CustomerSheet): void {
 }
 
 /**
- * Stores the entries that change something, teams first. Returns the instance's first warning about
- * each list, because the other batches repeat it, its warning about the final save, and a warning
- * about billing days that begin later.
+ * Stores the entries that change something, teams first. Returns the warnings about a failed save,
+ * and about billing days that begin later. A team may have got its first usage since the check.
  *
  * @throws Error if a request fails. The earlier batches stay stored
  */
-async function store(plan: Plan, target: Target): Promise<Set<string>> {
+async function store(plan: Plan, target: Target): Promise<string[]> {
   const batches = (['teams', 'customers'] as const).flatMap((list) => {
     const changes = plan[list].filter(({ result }) => result.result !== 'unchanged');
     return Array.from(batchesOf(changes), (entries) => ({ list, entries }));
   });
   const total = batches.reduce((sum, { entries }) => sum + entries.length, 0);
 
-  const warnings = new Map<List | 'last', string>();
+  const warnings: string[] = [];
   const teams: Checked[] = [];
   let stored = 0;
   for (const [i, { list, entries }] of batches.entries()) {
@@ -142,28 +149,33 @@ async function store(plan: Plan, target: Target): Promise<Set<string>> {
       if (team !== undefined) teams.push({ ...team, result });
     }
 
-    const { warning } = response;
-    const subject = more ? list : 'last';
-    if (warning !== undefined && !warnings.has(subject)) warnings.set(subject, warning);
+    if (response.warning !== undefined) warnings.push(response.warning);
     stored += entries.length;
   }
-  return new Set([...warnings.values(), ...laterDayWarnings(teams)]);
+  return [...warnings, ...laterDayWarnings(teams)];
+}
+
+/** Returns what the instance has said about valid entries, with one warning for each kind. */
+function entryWarnings({ teams, customers }: Plan): string[] {
+  return groupWarnings(
+    [...teams, ...customers].flatMap(
+      ({ row, result }) => result.warnings?.map((message) => ({ row, message })) ?? [],
+    ),
+  );
 }
 
 /** Returns one warning for all teams whose new billing day begins later, if there are any. */
 function laterDayWarnings(teams: readonly Checked[]): string[] {
-  const later = teams.filter(({ result }) => result.firstMonths !== undefined);
-  const [example] = later;
-  const month = example?.result.firstMonths?.[0];
-  if (example === undefined || month === undefined) return [];
+  const warnings = teams.flatMap(({ row, result }): RowWarning[] => {
+    const month = result.firstMonths?.[0];
+    if (month === undefined) return [];
+    return [{ row, message: LATER_DAY_WARNING, detail: `from ${month.from} to ${month.to}` }];
+  });
+  return groupWarnings(warnings);
+}
 
-  const subject =
-    later.length === 1 ? '1 team gets its' : `${formatCount(later.length)} teams get their`;
-  return [
-    `${subject} new billing day only when the current month ends; ` +
-      `for the team in ${nameOf(example.row)}, the first new month is from ${month.from} to ` +
-      `${month.to}, and has the whole quota`,
-  ];
+function printWarnings(warnings: readonly string[]): void {
+  for (const warning of warnings) printError(`warning: ${warning}`);
 }
 
 function* batchesOf<Item extends SheetEntry<unknown>>(items: readonly Item[]): Generator<Item[]> {
@@ -225,14 +237,6 @@ function countsOf(entries: readonly Checked[]): string {
     ([field, all]) => `; ${field} cleared for ${formatCount(all.length)}`,
   );
   return results.join(', ') + cleared.join('');
-}
-
-function nameOf({ number, label }: RowName): string {
-  return label === undefined ? `row ${number}` : `row ${number} (${label})`;
-}
-
-function formatCount(count: number): string {
-  return count.toLocaleString('en');
 }
 
 function showProgress(step: string, done: number, total: number): void {

@@ -69,10 +69,14 @@ describe('the cells of an imported row', () => {
     ];
     const file = `key,team\n${teams.map((team, i) => `${i < 9 ? 'k' : ''}${i},${team}\n`).join('')}`;
     const { warnings } = new CustomerSheet(parseCsvFile(Buffer.from(file), CUSTOMER_FORMAT));
-    assert.deepEqual(
-      warnings.map((warning) => /digits, as in row \d+|rows \d and \d/.exec(warning)?.[0]),
-      ['digits, as in row 11', 'rows 2 and 4', 'rows 2 and 6', 'rows 2 and 7', 'rows 2 and 8'],
+    const [digits = '', alike = '', ...rest] = warnings;
+    assert.match(digits, /^1 row: the key has only digits .*; see row 11$/);
+    assert.match(alike, /^4 rows: the team looks like /);
+    assert.equal(
+      alike.split('; see ')[1],
+      'row 4 like row 2, row 6 like row 2, row 7 like row 2, row 8 like row 2',
     );
+    assert.deepEqual(rest, []);
   });
 
   it('accepts keys that only resemble damage', () => {

@@ -147,23 +147,65 @@ describe('sluice customer import', () => {
     }
   });
 
+  it('groups the warnings of all batches, in a dry run as in the import', async () => {
+    await using shop = await startTeamShop();
+    const file =
+      'key,label,team,firstDay\nsecret-a,Own day,acme,17\nsecret-b,Key secret-b,,\n' +
+      `${filler(MAX_BATCH_ENTRIES).replaceAll(',big\n', ',,\n')}secret-c,Both\x1b[2K,,3\n`;
+    const importFile = (...args: readonly string[]) =>
+      customer(shop.app.adminPort, ['import', '-', ...args], file);
+
+    const dryRun = await importFile('--dry-run');
+    const [day = '', team = '', dayWithoutTeam = '', ...rest] = dryRun.stderr.split('\n');
+    assert.match(day, /^sluice: warning: 1 row: firstDay has no effect .*column teamFirstDay/);
+    assert.match(day, /; see row 2 \(Own day\)$/);
+    assert.match(dayWithoutTeam, /: 1 row: firstDay .* by team; see row 504 \(Both\ufffd\[2K\)$/);
+    assert.match(team, /^sluice: warning: 502 rows: the customer has no team, .*column team\)/);
+    assert.match(team, /; see row 3, row 4 \(Customer 0\), .* \(Customer 3\), and 497 more$/);
+    assert.deepEqual([dryRun.code, rest], [0, ['']]);
+    assert.doesNotMatch(dryRun.stderr, /secret|sha256|sluice (team|customer) set/);
+
+    assert.equal((await importFile()).stderr, dryRun.stderr);
+    assert.equal(await shop.statusOf('secret-b'), 429);
+    assert.equal((await importFile()).stderr, dryRun.stderr, 'unchanged rows are still denied');
+  });
+
+  it('warns in a dry run of a billing day that no limit uses', async () => {
+    await using shop = await start();
+    const file = 'key,label,team,teamFirstDay\nsecret,ACME,acme,17\n';
+    const { stderr } = await shop.importFile(file, '--dry-run');
+    assert.match(stderr, /^sluice: warning: 1 row: .*no effect .*team; see row 2 \(ACME\)\n$/);
+    assert.equal((await shop.importFile(file)).stderr, stderr);
+  });
+
   it('warns of a billing day that begins later, because its team has usage', async () => {
     await using shop = await startTeamShop();
-    const importFile = (day: string) =>
+    const importFile = (day: string, ...args: readonly string[]) =>
       customer(
         shop.app.adminPort,
-        ['import', '-'],
+        ['import', '-', ...args],
         `key,team,teamFirstDay\nsecret-1,idle,${day}\nsecret-2,busy,${day}\n`,
       );
     await importFile('');
     await shop.useUp('secret-2');
 
-    const { code, stderr } = await importFile('17');
-    assert.equal(code, 0);
+    const dryRun = await importFile('17', '--dry-run');
     assert.match(
-      stderr,
-      /^sluice: warning: 1 team .* in row 3, .* 2090-02-01T\S+ to 2090-02-17T.*\n$/,
+      dryRun.stderr,
+      /^sluice: warning: 1 row: .* see row 3 from 2090-02-01T\S+ to 2090-02-17T\S+\n$/,
     );
+    assert.doesNotMatch((await shop.admin('GET', '/v1/teams/busy')).text(), /firstDay/);
+    const { code, stderr } = await importFile('17');
+    assert.deepEqual([code, stderr], [0, dryRun.stderr]);
+  });
+
+  it('imports a key that looks like a SHA-256, and names the column for hashes', async () => {
+    await using shop = await start();
+    const key = hash('sha256', 'k1');
+    const { stderr } = await shop.importFile(`key,label\n${key},ACME\n${key}0,Longer\n`);
+    assert.match(stderr, /^sluice: warning: 1 row: .*column sha256.*; see row 2 \(ACME\)\n$/);
+    assert.ok(!stderr.includes(key));
+    assert.equal(await shop.statusOf(key), 200);
   });
 
   it('lists all pages of one team, without its rotated keys', async () => {

@@ -8,14 +8,19 @@ import { yieldingPages } from '../../base/pages.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import type { CheckedEntry } from '../import-checks.ts';
-import { checkCustomerEntry, checkTeamEntry } from '../import-checks.ts';
-import type { EntryResult } from '../import-entries.ts';
+import {
+  checkCustomerEntry,
+  checkTeamEntry,
+  previewTeams,
+  withFirstMonths,
+} from '../import-checks.ts';
 import { MAX_BATCH_ENTRIES, MAX_IMPORTED_KEY_LENGTH } from '../import-entries.ts';
 import { ImportKeys } from '../import-keys.ts';
 import {
   Customer,
   changeOptions,
   closed,
+  logAndSave,
   Outcome,
   outdatedRecords,
   RECORDS_PER_ITERATION,
@@ -23,9 +28,8 @@ import {
 } from '../record-api.ts';
 import { confirmChanges, storeChanges } from '../record-changes.ts';
 import { invalid } from '../record-checks.ts';
-import type { TeamChange } from '../team-changes.ts';
 import { MAX_TEAM_NAME_LENGTH, storeTeamChanges } from '../team-changes.ts';
-import { effectsOfTeam, TeamEffects } from '../team-effects.ts';
+import { TeamEffects } from '../team-effects.ts';
 import { Patch } from './customer-routes.ts';
 
 function customerName(description: string) {
@@ -82,6 +86,11 @@ const Results = Type.Array(
     set: Type.Optional(Type.Array(Type.String(), { description: 'The changed fields.' })),
     cleared: Type.Optional(Type.Array(Type.String(), { description: 'The removed fields.' })),
     error: Type.Optional(Type.String({ description: 'Why the entry is invalid.' })),
+    warnings: Type.Optional(
+      Type.Array(Type.String(), {
+        description: 'Why a valid entry has no effect, or why its requests are denied.',
+      }),
+    ),
     firstMonths: TeamEffects.properties.firstMonths,
   }),
   { description: 'One result for each entry, in the same order.' },
@@ -106,11 +115,8 @@ export function importRoutes(app: AdminApp, deps: AdminDeps): void {
     const context = { request, keys, hasSource: body.source !== undefined, deps };
     const teams = await checkAll(body.teams, (entry) => checkTeamEntry(entry, deps), deps);
     const customers = await checkAll(body.customers, (it) => checkCustomerEntry(it, context), deps);
-    const results = {
-      teams: teams.map(({ result }) => result),
-      customers: customers.map(({ result }) => result),
-    };
-    if (body.dryRun) return results;
+    const results = customers.map(({ result }) => result);
+    if (body.dryRun) return { teams: await previewTeams(teams, deps), customers: results };
 
     const teamChanges = changesOf(teams, 'teams');
     const customerChanges = changesOf(customers, 'customers');
@@ -119,20 +125,14 @@ export function importRoutes(app: AdminApp, deps: AdminDeps): void {
       ...(await storeTeamChanges(request, teamChanges, deps)),
       ...(await storeChanges(request, customerChanges, deps)),
     ];
-    const { outcome } = await confirmChanges(request, updated, body.more ? unsaved(deps) : deps);
-    return { ...results, teams: teams.map((team) => withFirstMonths(team, deps)), ...outcome };
+    // The results already have the warnings about records, so only a failed save is reported.
+    await confirmChanges(request, updated, unsaved(deps));
+    const outcome = body.more ? {} : await logAndSave(deps, request.by, []);
+    const storedTeams = teams.map((team) =>
+      withFirstMonths(team, team.change && deps.records.teamNamed(team.change.name), deps),
+    );
+    return { teams: storedTeams, customers: results, ...outcome };
   });
-}
-
-/** Returns the result of a stored team, and says when a postponed billing day begins. */
-function withFirstMonths(
-  { result, change }: CheckedEntry<TeamChange>,
-  deps: AdminDeps,
-): EntryResult {
-  const hasNewDay = change?.fields.firstDay !== undefined;
-  const team = hasNewDay ? deps.records.teamNamed(change.name) : undefined;
-  const firstMonths = team && effectsOfTeam(team, deps).firstMonths;
-  return firstMonths === undefined ? result : { ...result, firstMonths };
 }
 
 /** Checks each entry. Requests are served in between. */
