@@ -1,30 +1,22 @@
 /** `sluice backup`: saves the records, usage and quotas of a running instance to a file. */
 import { randomUUID } from 'node:crypto';
 import { rmSync } from 'node:fs';
-import type { FileHandle } from 'node:fs/promises';
 import { open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import type { BackupEntry } from '../admin/backup/backup-entries.ts';
 import { codeOf, reasonOf } from '../base/errors.ts';
 import { printable } from '../base/text/printable.ts';
-import { DAY_MS } from '../base/units.ts';
 import { streamAdmin } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import type { BackupSummary } from './backup-file.ts';
 import { describeEntries, linesOf, parseLine, verifyBackup } from './backup-file.ts';
+import type { Holdings } from './backup-holdings.ts';
+import { describeLoss, holdingsOf } from './backup-holdings.ts';
 import { print, printError } from './program.ts';
 
 /** The flags of `sluice backup`. */
 export interface BackupFlags {
   readonly admin?: string;
-}
-
-/** What a backup has that a later backup of the same fleet must have, too. */
-interface Holdings {
-  readonly hasRecords: boolean;
-  /** The sum of the counted units of each period, which only grows until the period expires. */
-  readonly periods: ReadonlyMap<string, { readonly units: number; readonly keptUntil: number }>;
 }
 
 const OWNER_ONLY = 0o600;
@@ -34,6 +26,7 @@ const SILENCE_MS = 120_000;
 /** Writes a backup. If anything fails, an earlier backup in the file stays as it is. */
 export async function backupCommand(file: string, flags: BackupFlags): Promise<number> {
   const admin = parseAdminFlag(flags.admin);
+  await print('saving a backup, which takes at least 6 seconds with Redis\n');
   let summary: BackupSummary;
   try {
     // A link to a backup stays a link.
@@ -58,12 +51,11 @@ async function replace(path: string, admin: AdminListener): Promise<BackupSummar
       await file.appendFile(piece).catch(cannotWrite(path));
     }
     const summary = await verifyBackup(file, `the response of ${admin.url}`);
-    // A nightly job would otherwise destroy the last backup just after Redis was emptied.
-    const loss = earlier && describeLoss(earlier, await holdingsOf(file), summary);
+    const loss = earlier && describeLoss(earlier, await holdingsOf(file));
     if (loss !== undefined) {
       throw new Error(
-        `${admin.url} has ${loss}, so the backup in ${path} was not replaced ` +
-          '(restore that backup, or name another file)',
+        `${admin.url} lacks ${loss} of the backup in ${path}, so that file was not replaced ` +
+          '(restore it with sluice restore, or name another file)',
       );
     }
 
@@ -98,37 +90,6 @@ async function readEarlier(path: string): Promise<Holdings | undefined> {
   } finally {
     await file.close();
   }
-}
-
-async function holdingsOf(file: FileHandle): Promise<Holdings> {
-  let hasRecords = false;
-  const periods = new Map<string, { units: number; keptUntil: number }>();
-  for await (const line of linesOf(file)) {
-    const entry = parseLine(line) as BackupEntry;
-    hasRecords ||= entry.kind === 'record';
-    if (entry.kind !== 'usage' || entry.table !== 'units') continue;
-
-    const { period, value, keptUntil } = entry;
-    periods.set(period, { units: value + (periods.get(period)?.units ?? 0), keptUntil });
-  }
-  return { hasRecords, periods };
-}
-
-/** Returns a phrase for what the new backup lacks, or `undefined` if it lacks nothing. */
-function describeLoss(
-  earlier: Holdings,
-  current: Holdings,
-  { createdAt }: BackupSummary,
-): string | undefined {
-  if (earlier.hasRecords && !current.hasRecords) return 'no records';
-
-  // A period can expire while the backup is written.
-  const tomorrow = Date.parse(createdAt) + DAY_MS;
-  for (const [period, { units, keptUntil }] of earlier.periods) {
-    const unitsNow = current.periods.get(period)?.units ?? 0;
-    if (keptUntil > tomorrow && unitsNow < units) return 'less usage than the last backup';
-  }
-  return undefined;
 }
 
 function removeIfInterrupted(path: string): void {

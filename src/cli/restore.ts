@@ -3,6 +3,7 @@ import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
 import { sumSkipped } from '../admin/backup/backup-part.ts';
 import type { RestoreReport, Skipped } from '../admin/backup/restore-report.ts';
+import { TARGET_DIFFERS } from '../admin/backup/restore-report.ts';
 import { reasonOf } from '../base/errors.ts';
 import { printable } from '../base/text/printable.ts';
 import { callAdmin } from './admin-client.ts';
@@ -23,6 +24,10 @@ const BATCH_ENTRIES = 1_000;
 const BATCH_BYTES = 256 * 1024;
 /** Two of the calls wait for the other instances. */
 const TIMEOUT_MS = 120_000;
+const CONFLICT_HINT =
+  'the warnings list these values; if they come from an import or an adjustment that you have ' +
+  'repeated after a loss, restore into an empty Sluice instead ' +
+  '(see "Start again" in docs/guides/back-up-and-move-redis.md)';
 
 /** Checks the whole file, restores it, and says what the operator still has to do. */
 export async function restoreCommand(path: string, flags: RestoreFlags): Promise<number> {
@@ -114,8 +119,9 @@ function describe(
   const lines = [
     `restored ${describeEntries(restored) ?? 'nothing'} from the backup of ${createdAt}`,
     ...describeSkipped(skipped),
-    'other instances load the records within a few seconds',
   ];
+  if (skipped.some(({ reason }) => reason === TARGET_DIFFERS)) lines.push(CONFLICT_HINT);
+  lines.push('other instances load the records within a few seconds');
   if (gap !== undefined) {
     const cause = trafficStopped ? ', because the target has counted requests of its own' : '';
     lines.push(`the usage from ${gap.from} to ${gap.to} is marked as incomplete${cause}`);

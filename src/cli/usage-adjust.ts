@@ -205,20 +205,22 @@ function rowErrorsOf(
   { adjustments, errors }: AdjustmentsResult,
   firstRows: Map<string, number>,
 ): RowError[] {
-  const refusals = new Map(errors.map((error) => [error.index, messageOf(error)]));
+  const refusals = new Map(errors.map((error) => [error.index, error]));
   const outcomes = adjustments.values();
   return batch.flatMap(({ number }, index) => {
-    const message = refusals.get(index);
-    if (message !== undefined) return { number, message };
+    const refusal = refusals.get(index);
+    if (refusal !== undefined) {
+      const client = refusal.key === undefined ? '' : `${refusal.key}: `;
+      return { number, message: client + messageOf(refusal) };
+    }
 
     const outcome = outcomes.next().value;
     const name = `${outcome?.key} ${outcome?.id}`;
     const first = firstRows.get(name);
     if (first === undefined) firstRows.set(name, number);
     const hint = 'add up their units in one row, or give each row an ID of its own';
-    return first === undefined
-      ? []
-      : { number, message: `row ${first} has the same ID for the same client or team (${hint})` };
+    const message = `${outcome?.key}: row ${first} has the same ID for this client (${hint})`;
+    return first === undefined ? [] : { number, message };
   });
 }
 

@@ -47,7 +47,7 @@ export const PERIOD_HINT = 'use current, last, or a day in the period, such as 2
 
 /**
  * Prints the usage of a period, or nothing if the list breaks off. Returns the exit code, which is
- * 1 if the request fails or the period is marked as incomplete.
+ * 1 if the request fails or the list is marked as incomplete.
  * @throws SluiceError SLUICE_USAGE if a flag is wrong
  */
 export async function listUsageCommand(
@@ -110,8 +110,9 @@ export async function acknowledgeUsageCommand(flags: AcknowledgeFlags): Promise<
     return 0;
   }
   printError(
-    `the period stays marked ${open}, because a process may still deliver its usage ` +
-      '(the mark ends if it does; otherwise, repeat this command an hour after the last crash)',
+    `the period stays marked ${open}, because a process may still deliver its usage, or a ` +
+      'restore has not finished (the mark ends when they do; otherwise, repeat this command an ' +
+      'hour after the last crash)',
   );
   return 1;
 }

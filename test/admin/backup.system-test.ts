@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { BackupEntry } from '../../src/admin/backup/backup-entries.ts';
 import type { RestoreReport } from '../../src/admin/backup/restore-report.ts';
+import { TARGET_DIFFERS } from '../../src/admin/backup/restore-report.ts';
 import { DAY_MS } from '../../src/base/units.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
@@ -106,8 +107,9 @@ describe('a restore', { concurrency: true }, () => {
     const { warnings, gap } = await restore(target, backup, { trafficStopped: true });
     await restore(target, backup);
 
-    assert.equal(warnings.length, 1);
+    assert.equal(warnings.length, 2, 'a value that was set again gets no warning');
     assert.match(String(warnings[0]), /^a later change has replaced a revocation .* customer /);
+    assert.match(String(warnings[1]), /has {"label":"revoked-later"}, .* keeps its removal/);
     assert.equal(gap?.from, backup.createdAt, 'the target has counted, so there is a gap');
     assert.deepEqual(await unitsOf(target), { kept: 3, busy: 2 });
     assert.equal(await target.sluice.send('/', 'removed'), 401);
@@ -134,10 +136,45 @@ describe('a restore', { concurrency: true }, () => {
     await adjust(target, 'acme', 'credit', -3);
     await restore(target, backup);
 
-    assert.match(String(warnings), /^the adjustment disputed of \S+ has other values than/);
+    assert.match(String(warnings), /^the adjustment disputed of \S+ in monthly has 1 unit/);
     assert.deepEqual(await unitsOf(target), { acme: 1, migrated: 6 });
     await target.sluice.assertLeft('/', 'acme', 4);
     await target.sluice.assertLeft('/', 'migrated', 0);
+  });
+
+  it('marks both periods of an adjustment that was repeated in a later month', async () => {
+    await using redis = await startRedis();
+    await using source = await startOn(redis, 'source');
+    await register(source, 'acme');
+    await adjust(source, 'acme', 'migration', 4, 'last');
+    const backup = await backUp(source);
+
+    await using target = await startOn(redis, 'target');
+    await register(target, 'acme');
+    await adjust(target, 'acme', 'migration', 4);
+    const { warnings, skipped } = await restore(target, backup, { trafficStopped: true });
+
+    assert.ok((await readUsage(target, 'last')).incompleteSince);
+    assert.ok((await readUsage(target)).incompleteSince);
+    assert.match(
+      String(warnings),
+      /4 units from \d{4}-.* keeps 4 units from .* sluice usage adjust/,
+    );
+    assert.deepEqual(skipped, [{ kind: 'adjustment', reason: TARGET_DIFFERS, count: 1 }]);
+  });
+
+  it('marks all periods from its first batch until it has finished', async () => {
+    await using redis = await startRedis();
+    await using target = await startOn(redis, 'target');
+    const backup = { version: 1, createdAt: new Date().toISOString(), entries: [] };
+    const isMarked = async (period: string): Promise<boolean> =>
+      (await readUsage(target, period)).incompleteSince !== undefined;
+
+    await restore(target, backup, { trafficStopped: true, isLast: false });
+    assert.deepEqual([await isMarked('last'), await isMarked('current')], [true, true]);
+
+    await restore(target, backup, { trafficStopped: true });
+    assert.deepEqual([await isMarked('last'), await isMarked('current')], [false, false]);
   });
 
   it('brings back the label of a customer whose record was purged', async () => {
@@ -218,6 +255,10 @@ describe('a restore', { concurrency: true }, () => {
 
     const rest = restore(target, backup, { entries: [], isLast: false, startedAt });
     await assert.rejects(rest, /503 .*lost data during the restore/);
+    // This ends the mark of a running restore, so that only the loss marks the period.
+    await eventually('the records are written back, and a restore finishes', () =>
+      restore(target, backup, { entries: [] }).catch(() => false),
+    );
     assert.ok((await readUsage(target, 'last')).incompleteSince);
   });
 

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { it } from 'node:test';
+import { DAY_MS } from '../../src/base/units.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
 import type { CommandResult } from '../support/instances/gateway-process.ts';
@@ -15,6 +16,8 @@ import { MID_MONTH } from '../support/time/endless-window.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 const API_KEY = 'a-secret-key';
+
+const NOTICE = 'saving a backup, which takes at least 6 seconds with Redis\n';
 
 const SHOP = {
   customers: 'header:x-api-key',
@@ -43,7 +46,7 @@ async function writeBackup(): Promise<string> {
 
   const file = join(temporaryFolder('backup'), 'sluice.backup');
   const { stdout } = await run('backup', file, source);
-  assert.equal(stdout, `saved 1 record and 1 quota to ${file}\n`);
+  assert.equal(stdout, `${NOTICE}saved 1 record and 1 quota to ${file}\n`);
   return file;
 }
 
@@ -57,7 +60,7 @@ function rewritten(text: string, change: (lines: string) => string): string {
 
 function assertFails({ code, stdout, stderr }: CommandResult, message: RegExp): void {
   assert.match(stderr, message);
-  assert.deepEqual([code, stdout], [1, '']);
+  assert.deepEqual([code, stdout.replace(NOTICE, '')], [1, '']);
 }
 
 it('writes a private file without keys, and restores it only if it is intact', async () => {
@@ -92,7 +95,8 @@ it('keeps a file that is not a backup, or whose replacement is empty or incomple
   const [header] = text.split('\n');
 
   await using emptied = await start();
-  assertFails(await run('backup', file, emptied), /has no records, so the backup in .* was not/);
+  await new Client(emptied).admin('POST', '/v1/customers', { key: 'first-signup' });
+  assertFails(await run('backup', file, emptied), /lacks 1 record of the backup in .* was not/);
   assertFails(await run('backup', emptied.configFile, emptied), /is not a backup of Sluice/);
   assertFails(await run('backup', join(file, 'below'), emptied), /cannot write/);
 
@@ -107,23 +111,55 @@ it('keeps a file that is not a backup, or whose replacement is empty or incomple
   assert.deepEqual(readdirSync(dirname(file)), ['sluice.backup']);
 });
 
-it('keeps a backup with units that the instance has lost, until their period expires', async () => {
+it('replaces a backup after removals and expiries, but not after a loss', async () => {
   const file = await writeBackup();
   const text = readFileSync(file, 'utf8');
-  const withUsage = (keptUntil: number): string => {
-    const usage = { period: 'monthly:1-2', keptUntil, table: 'units', name: 'a', value: 7 };
-    return rewritten(text, (lines) => `${lines}${JSON.stringify({ kind: 'usage', ...usage })}\n`);
-  };
   await using survivor = await start();
-  await new Client(survivor).admin('POST', '/v1/customers', { key: API_KEY });
+  await run('restore', file, survivor);
 
-  const kept = withUsage(Number.MAX_SAFE_INTEGER);
-  writeFileSync(file, kept);
-  assertFails(await run('backup', file, survivor), /has less usage .* was not replaced/);
-  assert.equal(readFileSync(file, 'utf8'), kept);
+  const daysAgo = (days: number): number => Date.now() - days * DAY_MS;
+  const periodUntil = (end: number): string => `monthly:1-${Math.floor(end / 1_000)}`;
+  const usage = { kind: 'usage', period: 'monthly:1-2', table: 'units', name: 'a', value: 7 };
+  const adjustment = { kind: 'adjustment', key: 'a', id: 'x', units: -1, reason: 'r', at: 1 };
+  const expired = (days: number): object => {
+    const expires = new Date(daysAgo(days)).toISOString();
+    return { kind: 'record', record: ['c:ip=203.0.113.7', 1, { expires }] };
+  };
+  const replace = (entry: object, createdAt = Date.now(), target = survivor) => {
+    const date = `"createdAt":"${new Date(createdAt).toISOString()}"`;
+    const change = (lines: string): string =>
+      `${lines.replace(/"createdAt":"[^"]+"/, date)}${JSON.stringify(entry)}\n`;
+    writeFileSync(file, rewritten(text, change));
+    return run('backup', file, target);
+  };
 
-  writeFileSync(file, withUsage(3));
-  assert.equal((await run('backup', file, survivor)).code, 0);
+  assertFails(await replace({ ...usage, keptUntil: daysAgo(-9) }), /lacks 1 usage count of/);
+  assertFails(await replace({ ...adjustment, period: periodUntil(daysAgo(9)) }), /1 adjustment/);
+  assertFails(await replace(expired(9)), /lacks 1 record of/);
+  assert.equal((await replace({ ...usage, keptUntil: 3 })).code, 0);
+  assert.equal((await replace({ ...adjustment, period: periodUntil(daysAgo(101)) })).code, 0);
+  assert.equal((await replace(expired(31))).code, 0);
+
+  const purged = { kind: 'record', record: ['c:ip=203.0.113.7', 1, {}] };
+  assert.equal((await replace(purged, daysAgo(40))).code, 0);
+  await using emptied = await start();
+  assertFails(await replace(purged, daysAgo(40), emptied), /lacks 2 records of/);
+
+  await new Client(survivor).admin('DELETE', `/v1/customers/${API_KEY}`);
+  assert.equal((await replace(expired(31))).code, 0);
+});
+
+it('counts and lists the records that an import before the restore has changed', async () => {
+  const file = await writeBackup();
+  await using target = await start();
+  await new Client(target).admin('POST', '/v1/customers', { key: API_KEY, label: 'Basel' });
+
+  const { stdout, stderr } = await run('restore', file, target);
+
+  assert.match(stdout, /^restored 1 quota from .*\nnot restored: 1 record, because the target has/);
+  assert.match(stdout, /restore into an empty Sluice/);
+  assert.match(stderr, /^sluice: warning: the customer .*"Zürich".* keeps .*"Basel"/);
+  assert.ok(!stderr.includes(API_KEY));
 });
 
 it('says what the target cannot hold', async () => {

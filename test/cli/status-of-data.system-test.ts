@@ -51,6 +51,7 @@ describe('sluice status', () => {
     const atFirst = await statusWith(app, 'No customers are registered');
     assert.equal(atFirst.code, 0);
     assert.match(atFirst.stdout, /^! No customers are registered\n.*401\n.*redis\.keyPrefix/m);
+    assert.match(atFirst.stdout, /sluice restore before you add or import .*sluice customer add/);
     assert.doesNotMatch(atFirst.stdout, /Healthy/);
 
     await change(app, 'PUT', '/v1/customers/secret');

@@ -163,10 +163,16 @@ describe('sluice usage adjust', () => {
     const file = `\uFEFFUnits;Client\r\n${clients.map((key) => `3;${key}\r\n`).join('')}`;
     const command = 'adjust --file - --id migration --reason Kong';
 
-    const bad = await usage(app, command, `${file}1.5;team-1\r\n2;${KEY}\r\n3;team-0\r\n`);
+    const bad = await usage(
+      app,
+      command,
+      `${file}1.5;team-1\r\n2;${KEY}\r\n3;team-0\r\n-9;key-7\r\n`,
+    );
     assert.equal(bad.code, 1);
     assert.match(bad.stderr, /^sluice: row 602: units is invalid .*\nsluice: row 603: no customer/);
-    assert.match(bad.stderr, /row 604: row 2 has the same ID .*\n.* because 3 rows are invalid\n$/);
+    assert.match(bad.stderr, /row 604: team-0: row 2 has the same ID /);
+    assert.match(bad.stderr, /row 605: team-7: .*\n.* because 4 rows are invalid\n$/);
+    assert.ok(!bad.stderr.includes('key-7'));
     assert.ok(!bad.stderr.includes(KEY));
     assert.match((await usage(app, `${command} --dry-run`, file)).stdout, /^would store 600 /);
     await listWith(app, 0);

@@ -23,7 +23,7 @@ export interface BackupPart {
    * @param createdAt the Unix time up to which the entries must be complete
    */
   save(createdAt: number): AsyncIterable<readonly BackupEntry[]>;
-  /** Merges some entries of its kinds. */
+  /** Merges the entries of its kinds in one batch. It is also called if the batch has none. */
   restore(entries: readonly BackupEntry[], restore: Restore): Promise<Partial<RestoreReport>>;
   /** Runs after the last entry was restored. */
   finish?(restore: Restore): Promise<Partial<RestoreReport>>;

@@ -1,8 +1,9 @@
 /** Saves and restores records, with their versions and their tombstones. */
+import { isDeepStrictEqual } from 'node:util';
 import type { Clock } from '../../base/clock.ts';
 import { sleep } from '../../base/clock.ts';
 import { yieldingPages } from '../../base/pages.ts';
-import type { RecordVersion } from '../../customers/records/record-format.ts';
+import type { RecordVersion, StoredValue } from '../../customers/records/record-format.ts';
 import { isRecordVersion, parseRecordId } from '../../customers/records/record-format.ts';
 import { RECORDS_PER_ITERATION } from '../../customers/records/record-replica.ts';
 import type { Records } from '../../customers/records/records.ts';
@@ -12,6 +13,7 @@ import type { BackupEntry } from './backup-entries.ts';
 import { entriesOf } from './backup-entries.ts';
 import type { BackupPart } from './backup-part.ts';
 import type { RestoreReport } from './restore-report.ts';
+import { TARGET_DIFFERS } from './restore-report.ts';
 
 const RECORDS_PER_PAGE = 500;
 /** Each ID begins with its kind. Redis keeps its own entries among the IDs, without a colon. */
@@ -70,7 +72,9 @@ export class RecordsBackup implements BackupPart {
     for await (const page of yieldingPages(this.#clock, saved, RECORDS_PER_PAGE)) {
       await this.#records.restore(page);
     }
-    return { warnings: saved.flatMap((record) => this.#whyNotRevoked(record) ?? []) };
+    const warnings = saved.flatMap((record) => this.#conflictOf(record) ?? []);
+    const skipped = warnings.map(() => ({ kind: 'record', reason: TARGET_DIFFERS, count: 1 }));
+    return { warnings, skipped };
   }
 
   /** Waits until the records would survive a failover or a restart, and can be listed. */
@@ -93,23 +97,41 @@ export class RecordsBackup implements BackupPart {
     return { warnings: [`the records apply, but will not survive a restart: ${failure}`] };
   }
 
-  /** An import of an old list before the restore, for example, brings removed keys back. */
-  #whyNotRevoked(saved: RecordVersion): string | undefined {
-    const [storedId] = saved;
-    const current = this.#records.replica.get(storedId);
-    if (!this.#isRevocation(saved) || current === undefined) return undefined;
-
+  /**
+   * Returns a warning if the target keeps another value. An import of an old list before the
+   * restore, for example, brings back removed keys and former plans.
+   */
+  #conflictOf(saved: RecordVersion): string | undefined {
+    const [storedId, version, value] = saved;
     const id = parseRecordId(storedId);
-    if (id === undefined || this.#isRevocation(current)) return undefined;
+    const current = this.#records.replica.get(storedId);
+    if (id === undefined || current === undefined || current[1] <= version) return undefined;
 
-    const name = id.kind === 'override' ? `${id.key} in ${id.limit}` : id.client;
-    return `a later change has replaced a revocation in the backup (check the ${id.kind} ${name})`;
+    const [inBackup, inTarget] = [fieldsOf(value), fieldsOf(current[2])];
+    if (isDeepStrictEqual(inBackup, inTarget)) return undefined;
+
+    const name = `${id.kind} ${id.kind === 'override' ? `${id.key} in ${id.limit}` : id.client}`;
+    const values = `the backup has ${shown(inBackup)}, and the target keeps ${shown(inTarget)}`;
+    return this.#isRevocation(saved) && !this.#isRevocation(current)
+      ? `a later change has replaced a revocation of the ${name} (${values})`
+      : `the ${name} has a later change (${values})`;
   }
 
   #isRevocation([storedId, , value]: RecordVersion): boolean {
     const id = parseRecordId(storedId);
     return id !== undefined && isRevocation(id, value, this.#clock);
   }
+}
+
+/** Leaves out the history of a value, which differs even if the same value was set again. */
+function fieldsOf(value: StoredValue | null): object | null {
+  if (value === null) return null;
+  const { basis: _, ...fields } = value;
+  return fields;
+}
+
+function shown(fields: object | null): string {
+  return fields === null ? 'its removal' : JSON.stringify(fields);
 }
 
 function isWellFormed(json: unknown): boolean {

@@ -6,7 +6,7 @@ import { Type } from 'typebox';
 export const RestoreReportSchema = Type.Object({
   skipped: Type.Array(
     Type.Object({ kind: Type.String(), reason: Type.String(), count: Type.Integer() }),
-    { description: 'The entries that this instance cannot hold.' },
+    { description: 'The entries that this instance cannot hold, or has with other values.' },
   ),
   warnings: Type.Array(Type.String()),
   startedAt: Type.Optional(
@@ -20,6 +20,9 @@ export const RestoreReportSchema = Type.Object({
   ),
 });
 export type RestoreReport = Static<typeof RestoreReportSchema>;
+
+/** The reason for skipping a record or an adjustment that has lost to the target's own. */
+export const TARGET_DIFFERS = 'the target has newer, different values';
 
 /** Entries of one kind that were not restored, for one reason. */
 export type Skipped = RestoreReport['skipped'][number];

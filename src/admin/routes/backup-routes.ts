@@ -192,10 +192,7 @@ async function restoreBatch(
     { skipped: withoutPart.map(({ kind }) => ({ kind, reason: NO_PART, count: 1 })) },
   ];
 
-  for (const part of parts) {
-    const own = byPart.get(part);
-    if (own !== undefined) reports.push(await part.restore(own, restore));
-  }
+  for (const part of parts) reports.push(await part.restore(byPart.get(part) ?? [], restore));
   for (const part of isLast ? parts : []) reports.push((await part.finish?.(restore)) ?? {});
 
   const startedAt = reports.find((report) => report.startedAt !== undefined)?.startedAt;

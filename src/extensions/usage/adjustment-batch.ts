@@ -22,6 +22,7 @@ import type { UsageRoutesDeps } from './list-query.ts';
 import { parsePeriod } from './list-query.ts';
 import type { WantedPeriod } from './period-selection.ts';
 import type { PendingQuota } from './usage-corrections.ts';
+import type { UsageKey } from './usage-keys.ts';
 import { UsageKeys } from './usage-keys.ts';
 import { inUtc } from './usage-list.ts';
 import { USAGE_LIFETIME_MS } from './usage-tables.ts';
@@ -91,11 +92,13 @@ export class AdjustmentBatch {
     const pages = yieldingPages(this.#deps.clock, requested.entries(), ENTRIES_PER_ITERATION);
     for await (const page of pages) {
       for (const [index, each] of page) {
+        let client: UsageKey | undefined;
         try {
-          entries.push(this.#entryOf(each, index, keys));
+          client = keys.find(each.client);
+          entries.push(this.#entryOf(each, index, client));
         } catch (error) {
           if (!(error instanceof ProblemError)) throw error;
-          errors.push(refusalOf(index, error.problem));
+          errors.push(refusalOf(index, error.problem, client));
         }
       }
     }
@@ -104,7 +107,9 @@ export class AdjustmentBatch {
       const { found, unused } = await this.#findRows(group, wanted);
       this.#entries.push(...found, ...unused.filter(({ isRegistered }) => isRegistered));
       const unknown = unused.filter(({ isRegistered }) => !isRegistered);
-      errors.push(...unknown.map(({ index }) => refusalOf(index, UNUSED_CLIENT)));
+      errors.push(
+        ...unknown.map((entry) => refusalOf(entry.index, UNUSED_CLIENT, clientOf(entry))),
+      );
     }
     this.#entries.sort((a, b) => a.index - b.index);
 
@@ -161,12 +166,11 @@ export class AdjustmentBatch {
     return this.#deps.keys().quotaCheckOf(name, key, total);
   }
 
-  /** @throws ProblemError if the client, the units or the period are invalid */
-  #entryOf(requested: RequestedAdjustment, index: number, keys: UsageKeys): Entry {
+  /** @throws ProblemError if the units or the period are invalid */
+  #entryOf(requested: RequestedAdjustment, index: number, { key, isRegistered }: UsageKey): Entry {
     const { id, reason } = requested;
     const units = this.#unitsOf(requested.units);
     const wanted = parsePeriod(requested.period);
-    const { key, isRegistered } = keys.find(requested.client);
 
     const stored = this.#periods.storedPeriodOf(key, wanted);
     if (this.#periods.realStartOf(key, stored) > this.#now) throw new ProblemError(FUTURE_PERIOD);
@@ -238,7 +242,7 @@ export class AdjustmentBatch {
 
       const problem = this.#problemOf(entry, result);
       if (problem === undefined) batch.adjustments.push(this.#outcomeOf(entry, result));
-      else batch.errors.push(refusalOf(entry.index, problem));
+      else batch.errors.push(refusalOf(entry.index, problem, clientOf(entry)));
     }
     return batch;
   }
@@ -279,6 +283,21 @@ export class AdjustmentBatch {
   }
 }
 
-function refusalOf(index: number, { status, detail, hint }: Problem): AdjustmentRefusal {
-  return { index, status, detail, ...(hint !== undefined && { hint }) };
+function clientOf({ adjustment, isRegistered }: Entry): UsageKey {
+  return { key: adjustment.key, isRegistered };
+}
+
+/** A refusal names only a registered client, because any other name may be a misplaced secret. */
+function refusalOf(
+  index: number,
+  { status, detail, hint }: Problem,
+  client: UsageKey | undefined,
+): AdjustmentRefusal {
+  return {
+    index,
+    ...(client?.isRegistered && { key: client.key }),
+    status,
+    detail,
+    ...(hint !== undefined && { hint }),
+  };
 }

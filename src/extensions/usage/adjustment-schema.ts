@@ -54,6 +54,9 @@ const Outcome = Type.Object({
 
 const Refusal = Type.Object({
   index: Type.Integer({ description: 'The position in `adjustments`, from 0.' }),
+  key: Type.Optional(
+    Type.String({ description: 'The key as the usage list shows it, if the client has a record.' }),
+  ),
   status: Type.Integer(),
   detail: Type.String(),
   hint: Type.Optional(Type.String()),

@@ -44,6 +44,7 @@ export interface ListContents {
   readonly isMoney: boolean;
   /** The periods of today's calendar come last. */
   readonly periods: readonly ListedPeriod[];
+  readonly wanted: WantedPeriod;
   /** The wanted period of the limit's own calendar. */
   readonly own: Period;
   /** The names of renamed or removed limits that have usage in the same time. */
@@ -113,7 +114,14 @@ export async function contentsOf(
 
   const { own } = selection;
   const formerLimits = shown(limits.formerNames(own));
-  return { limit, isMoney, periods: [...periods.values()], own, formerLimits };
+  return {
+    limit,
+    isMoney,
+    periods: [...periods.values()],
+    wanted: query.period,
+    own,
+    formerLimits,
+  };
 }
 
 function shown(storedNames: readonly string[]): string[] {

@@ -3,14 +3,19 @@ import type { BackupEntry, EntryOf } from '../../admin/backup/backup-entries.ts'
 import { entriesOf } from '../../admin/backup/backup-entries.ts';
 import type { BackupPart, Restore } from '../../admin/backup/backup-part.ts';
 import type { RestoreReport } from '../../admin/backup/restore-report.ts';
+import { TARGET_DIFFERS } from '../../admin/backup/restore-report.ts';
 import { sleep } from '../../base/clock.ts';
 import { pagesOf } from '../../base/pages.ts';
 import { parseTotal, storedLimitName } from '../../limiter/plans/usage-periods.ts';
 import type { LuaScript } from '../../redis/lua-script.ts';
 import { loadScript } from '../../redis/lua-script.ts';
+import type { Adjustment } from './adjustment-ledger.ts';
+import { totalNamed } from './adjustment-ledger.ts';
+import { formatUnits } from './adjustment-units.ts';
 import type { RedisUsage } from './redis-usage.ts';
 import { periodOf } from './redis-usage.ts';
 import { scanGrowingSet, scanSet } from './set-scan.ts';
+import { inUtc } from './usage-list.ts';
 import type { UsageOptions } from './usage-losses.ts';
 import {
   ADJUSTED_PREFIX,
@@ -29,6 +34,8 @@ const TABLES: readonly Table[] = ['models', 'estimates', 'units'];
 const RESTORE_MEMBER = `${PROCESS_PREFIX}restore`;
 /** This many entries block Redis for about a millisecond. */
 const ENTRIES_PER_CALL = 250;
+/** As in `usage_restoring.lua`. */
+const FINISHED = 0;
 
 /**
  * A restore raises each count to the saved count. If Redis was emptied and has counted again, the
@@ -186,6 +193,8 @@ export class UsageBackup implements BackupPart {
     restore: Restore,
   ): Promise<Partial<RestoreReport>> {
     const { clock } = this.#options;
+    await this.#markRestoring(clock.now());
+
     // This entry precedes all usage, so even an interrupted restore leaves the mark of its gap.
     const [countedSince] = entriesOf('countedSince', entries);
     const start = countedSince && { startedAt: await this.#start(countedSince.at, restore) };
@@ -198,10 +207,11 @@ export class UsageBackup implements BackupPart {
     await this.#restoreUsage(usage);
     await this.#restoreLabels(entriesOf('label', entries).filter(isKept));
     const adjustments = entriesOf('adjustment', entries);
-    const warnings = await this.#restoreAdjustments(adjustments);
+    const warnings = await this.#restoreAdjustments(adjustments, restore);
+    const skipped = warnings.map(() => ({ kind: 'adjustment', reason: TARGET_DIFFERS, count: 1 }));
 
     await this.#usage.losses.watchChanges([...usage, ...adjustments].map(({ period }) => period));
-    return { ...start, warnings };
+    return { ...start, warnings, skipped };
   }
 
   /** Prepares for the first usage, and resolves with the time from which a loss would undo it. */
@@ -213,31 +223,52 @@ export class UsageBackup implements BackupPart {
     await this.#usage.completeness();
 
     const startedAt = clock.now();
+    await this.#markRestoring(startedAt);
     await this.#markGap(restore);
     await this.#storeMarks([], Math.floor(countedSince));
     return startedAt;
   }
 
-  /** Resolves with a warning for each ID that has other values in Redis. */
-  async #restoreAdjustments(entries: readonly EntryOf<'adjustment'>[]): Promise<string[]> {
-    const now = this.#options.clock.now();
+  /**
+   * Resolves with a warning for each ID that has other values in Redis. One period then lacks its
+   * units, and another one may have too many, so both are marked.
+   */
+  async #restoreAdjustments(
+    entries: readonly EntryOf<'adjustment'>[],
+    { createdAt }: Restore,
+  ): Promise<string[]> {
+    const now = Math.floor(this.#options.clock.now());
     const saved = entries.filter(({ period }) => periodOf(period).end + USAGE_LIFETIME_MS > now);
     const restore = () => this.#usage.ledger.restore(saved);
     const results = await restore().catch(restore);
 
-    return saved.flatMap(({ id, key, period, units }, i) => {
+    const conflicts = saved.flatMap((inBackup, i) => {
       const result = results[i];
       if (result?.kind !== 'known') return [];
-      if (result.stored.units === units && result.stored.period === period) return [];
-      return (
-        `the adjustment ${id} of ${key} has other values than in the backup, and keeps them ` +
-        `(the backup has ${units} units in ${period})`
-      );
+
+      const { stored } = result;
+      const isSame = stored.units === inBackup.units && stored.period === inBackup.period;
+      return isSame ? [] : { inBackup, stored };
     });
+    const periods = conflicts.flatMap(({ inBackup, stored }) => [inBackup.period, stored.period]);
+    for (const page of pagesOf([...new Set(periods)], ENTRIES_PER_CALL)) {
+      // With the time of the backup as its number, a repeat does not renew an acknowledged mark.
+      const losses = page.map((period) => `period ${createdAt} ${period}`);
+      await this.#storeMarks(losses.map((loss) => ({ kind: 'mark', loss, noticedAt: now })));
+    }
+    return conflicts.map(({ inBackup, stored }) => describeConflict(inBackup, stored));
   }
 
   async finish(restore: Restore): Promise<Partial<RestoreReport>> {
-    return this.#markGap(restore);
+    const report = await this.#markGap(restore);
+    await this.#markRestoring(FINISHED);
+    return report;
+  }
+
+  /** Each batch renews this mark, because a pause of the restore is reported like a crash. */
+  async #markRestoring(time: number): Promise<void> {
+    const { usageUnaccounted } = this.#options.keys;
+    await this.#run(loadScript('usage_restoring'), [usageUnaccounted], [Math.floor(time)]);
   }
 
   async #markGap({ createdAt, trafficStopped }: Restore): Promise<Partial<RestoreReport>> {
@@ -306,6 +337,18 @@ export class UsageBackup implements BackupPart {
     const run = () => this.#options.runner.run(script, keys, args);
     return run().catch(run);
   }
+}
+
+function describeConflict(inBackup: Adjustment, stored: Adjustment): string {
+  const valuesOf = ({ period, units }: Adjustment): string => {
+    const { isMoney, start, end } = totalNamed(period);
+    return `${formatUnits(units, isMoney)} from ${inUtc(start)} to ${inUtc(end)}`;
+  };
+  return (
+    `the adjustment ${stored.id} of ${stored.key} in ${totalNamed(stored.period).limit} has ` +
+    `${valuesOf(inBackup)} in the backup, but the target keeps ${valuesOf(stored)} (the usage ` +
+    'is marked as incomplete; correct it with sluice usage adjust, and then acknowledge it)'
+  );
 }
 
 /** Returns the name of a table in the list of all sets. */

@@ -26,7 +26,7 @@ export interface UsageKey {
 /** The problem for an unknown name. It does not repeat the name, which may be a secret. */
 const UNKNOWN_CLIENT: Problem = {
   status: 404,
-  detail: 'no customer or team has this name',
+  detail: 'no customer or team has this name, which is not repeated because it may be an API key',
   hint: 'check the spelling, or add it first; write a client without a record as source=value',
 };
 

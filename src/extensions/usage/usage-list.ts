@@ -6,6 +6,8 @@ import { decimalDollars } from '../../base/money.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { NO_MODEL } from '../../base/vocabulary/usage.ts';
 import { countsMoney, customersOf } from '../../config/config.ts';
+import { usageUnitOf } from '../../limiter/plans/usage-periods.ts';
+import { KeyPeriods } from './key-periods.ts';
 import type { ListContents, ListedPeriod } from './list-contents.ts';
 import { isSamePeriod, rowEndOf, unitOf } from './period-selection.ts';
 import type { RedisUsage, UsageCompleteness } from './redis-usage.ts';
@@ -60,6 +62,8 @@ export class UsageList {
   readonly #sharedFields = new Map<string, SharedFields>();
   /** The periods of the rows so far whose credits exceed their units, by name. */
   readonly #overcredited = new Set<string>();
+  /** The ends of the billing periods of the rows so far. */
+  readonly #rowEnds = new Set<number>();
   #countedSince: number | undefined;
 
   constructor(
@@ -93,8 +97,19 @@ export class UsageList {
   get gap(): GapFields {
     const { periods } = this.#contents;
     const overcredited = periods.filter(({ name }) => this.#overcredited.has(name));
+    return gapFields([...this.#gapsOf(this.#possiblePeriods()), ...overcredited.map(wholeOf)]);
+  }
+
+  /** Returns the periods in which the list can have rows. One key has only its own billing day. */
+  #possiblePeriods(): ListedPeriod[] {
+    const { limit, periods, wanted } = this.#contents;
     const inUse = periods.filter(({ isInUse }) => isInUse);
-    return gapFields([...this.#gapsOf(inUse), ...overcredited.map(wholeOf)]);
+    const key = this.#key;
+    if (key === undefined || limit === undefined || usageUnitOf(limit) === undefined) return inUse;
+
+    const { records, clock } = this.#deps;
+    const { end } = new KeyPeriods(limit, records, clock.now()).storedPeriodOf(key, wanted);
+    return periods.filter(({ billing }) => billing.end === end || this.#rowEnds.has(billing.end));
   }
 
   /**
@@ -138,8 +153,8 @@ export class UsageList {
 
   /** Returns a row that shows the {@link gap}, for a CSV whose other rows do not. */
   rowWithoutKey(): UsageRow {
-    const { periods, own } = this.#contents;
-    const period = periods.find(({ name, isInUse }) => isInUse && this.#gaps.has(name)) ?? own;
+    const { own } = this.#contents;
+    const period = this.#possiblePeriods().find(({ name }) => this.#gaps.has(name)) ?? own;
     const nothing = this.#usageFields({ model: NO_MODEL, ...NO_USAGE, adjustedUnits: 0 });
     return { key: '', label: '', ...nothing, ...this.#timesOf([period]), ...this.gap };
   }
@@ -184,6 +199,7 @@ export class UsageList {
 
     const all = this.#contents.periods;
     const periods = all.filter(({ name }) => names.includes(name));
+    for (const { billing } of periods) this.#rowEnds.add(billing.end);
     // The key may have lost all its units in another period that is listed with the same period.
     const related = all.filter((other) =>
       periods.some(({ billing }) => billing.end === other.billing.end),

@@ -220,6 +220,27 @@ describe('an acknowledgment', () => {
     assert.equal(await isMarked(shop), true);
   });
 
+  it('is needed only for the clients whose own month includes the loss', async () => {
+    await using shop = await startShop();
+    for (const [name, firstDay] of Object.entries({ early: 2, late: 8 })) {
+      await shop.records.put([{ kind: 'team', client: teamId(name), value: { name, firstDay } }]);
+    }
+    shop.goTo('2027-01-20T12:00Z');
+    await shop.use([{ key: 'early' }], 2);
+    shop.goTo('2027-02-07T12:00Z');
+    await shop.markLoss();
+    shop.goTo('2027-02-09T12:00Z');
+
+    assert.equal(await isMarked(shop, 'period=last'), true);
+    assert.equal(await isMarked(shop, 'period=last&key=early'), false);
+    assert.equal((await shop.csv('period=last&key=early')).length, 3, 'no row without a key');
+    assert.equal(await isMarked(shop, 'period=last&key=late'), true, 'its row may be lost');
+
+    for (const period of ['last', 'current']) await shop.post('acknowledgments', { period });
+    shop.goTo('2027-03-03T12:00Z');
+    assert.equal(await isMarked(shop, 'period=last'), false);
+  });
+
   it('ends the mark of an eviction, and each later eviction marks again', async () => {
     await using shop = await startWithAcme();
     // The first of these evictions is found by a reading, and the others by the next write.

@@ -10,6 +10,7 @@ import { RedisUsage } from '../../../src/extensions/usage/redis-usage.ts';
 import { UsageRetention } from '../../../src/extensions/usage/usage-retention.ts';
 import type { UsageRow } from '../../../src/extensions/usage/usage-schema.ts';
 import { totalName, usageUnitOf } from '../../../src/limiter/plans/usage-periods.ts';
+import { loadScript } from '../../../src/redis/lua-script.ts';
 import { request } from '../../support/clients/http.ts';
 import type { AdminOptions } from '../../support/instances/admin-server.ts';
 import { startAdminOnly } from '../../support/instances/admin-server.ts';
@@ -94,6 +95,12 @@ export async function startShop(settings: object = {}, options: AdminOptions = {
     emptyRedis(): void {
       isEmptied = true;
       data.delete();
+    },
+    /** Marks the last minute of all limits as incomplete. */
+    async markLoss(): Promise<void> {
+      const keys = [reader.keys.usageLosses, reader.keys.usageSince];
+      const args = [0, `between ${now - 60_000} ${now}`, now];
+      await runner.run(loadScript('usage_restore_marks'), keys, args);
     },
     change(next: object, name = 'quota'): void {
       config = configWith(name, next);

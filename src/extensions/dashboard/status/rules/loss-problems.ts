@@ -16,9 +16,10 @@ export function recordProblems({ store, noCustomers }: SnapshotData): Problem[] 
 
   // A first installation looks the same as a fleet that has lost everything.
   const nextStep =
-    'Add customers with sluice customer add. If you had customers before, check ' +
+    'If you had customers before, check ' +
     `${store ? 'redis.url, redis.keyPrefix and the persistence of Redis' : 'the data directory'}` +
-    ', and import them again';
+    ', and run sluice restore before you add or import any. Otherwise, add customers with ' +
+    'sluice customer add';
   return [warn('No customers are registered', effect, nextStep)];
 }
 
