@@ -1,6 +1,7 @@
 /** The customers and teams of a file, and what is wrong with its rows. */
 import type { CustomerEntry, TeamEntry } from '../admin/import-entries.ts';
 import { CUSTOMER_FIELDS, HEX_DIGEST } from '../admin/import-entries.ts';
+import { lookOfTeam } from '../customers/team-look.ts';
 import type { CsvFile, CsvFormat, CsvRow } from './csv-file.ts';
 import type { Cells, Column } from './customer-import-cells.ts';
 import {
@@ -18,8 +19,6 @@ import { groupWarnings } from './customer-import-messages.ts';
 const SUPPORTED_CUSTOMERS = 100_000;
 /** Matches a key that a spreadsheet may have treated as a number. */
 const NUMBER = /^\d+$/;
-/** Matches the spaces in a name, and a punctuation mark at its end. */
-const EASILY_OVERLOOKED = /\s|[.,;:]$/g;
 
 const HASH_WARNING =
   'a sha256 matches no request if its key contains "=", ",", "%", a space or a character ' +
@@ -186,7 +185,7 @@ function teamWarnings(rows: readonly CsvRow<Column>[]): RowWarning[] {
     const { team } = row.cells;
     if (!team) continue;
 
-    const look = team.normalize('NFKC').toLowerCase().replace(EASILY_OVERLOOKED, '');
+    const look = lookOfTeam(team);
     const first = firstRows.get(look) ?? row;
     firstRows.set(look, first);
     if (first.cells.team === team || warnings.has(team)) continue;
