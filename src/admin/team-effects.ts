@@ -1,4 +1,4 @@
-/** Tells an operator where a change of a team does not apply, or applies only later. */
+/** Reports to an operator where a change of a team does not apply, or applies only later. */
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { Period } from '../base/calendar.ts';

@@ -300,7 +300,7 @@ export class Callers {
     return { ...caller, hasKeyInOptions: this.#hasCustomerHeader(request) };
   }
 
-  /** Whether the upstream would be told "unknown" only because records are not loaded yet. */
+  /** Whether the upstream would get "unknown" only because records are not loaded yet. */
   #mayBeUnloadedCustomer(request: LimitedRequest, identity: Identity, needs: CallerNeeds): boolean {
     if (!needs.namesCustomer || !this.#deps.records.awaitsFirstSync) return false;
     return this.#customer(request, identity).length > 0;

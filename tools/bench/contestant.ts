@@ -34,7 +34,7 @@ export interface Setting {
   readonly accessLog?: boolean;
   /** Port at which Sluice answers forward auth. */
   readonly forwardAuth?: number;
-  /** Sluice knows customers and {@link PLAN}. With `named`, it tells the upstream who calls. */
+  /** Sluice knows customers and {@link PLAN}. With `named`, the upstream learns who calls. */
   readonly customers?: 'registered' | 'named';
   /** Another checkout of Sluice to run instead of this one. */
   readonly checkout?: string;
