@@ -45,8 +45,14 @@ export const ANY_SEGMENT = /(?<=\/)\{[\w-]*\}(?=\/|$)/g;
 
 /**
  * Parts of patterns in other products: `:id`, `<id>`, `[id]`, `{id:int}`, and regular expressions.
+ * The last character of a match is the one that has a meaning there.
  */
-const FOREIGN = /\/:|[*<>[\]\\^|{}]|\.\+|\$$/;
+export const FOREIGN_SYNTAX = /\/:|[<>[\]\\^|{}]|\.\+|\$$/;
+/** In the path of a route, a `*` before the end is foreign, too. */
+const FOREIGN = new RegExp(`\\*|${FOREIGN_SYNTAX.source}`);
+/** Matches what separates paths that were meant as a list: `/a, /b`, `/a /b` or `*.css,*.js`. */
+export const PATH_LIST = /,\s|[,\s](?:\/|\*\.)/;
+const LIST_HINT = 'use a list of paths, such as [/login, /signup]';
 /** Captures the name in `:name`, `{name:int}`, `<int:name>` and `[name]`. */
 const FOREIGN_PARAMETER = /^(?::|\{|<(?:\w+:)?|\[(?=\w+\]))([a-z][\w-]*)/i;
 
@@ -67,6 +73,10 @@ export function splitPattern(pattern: string): readonly [text: string, end: stri
  */
 export function pathPatternError(pattern: string): PatternError | undefined {
   if (!pattern.startsWith('/')) return { message: 'must start with /', hint: hintFor(pattern) };
+  if (PATH_LIST.test(pattern)) {
+    const hint = `${LIST_HINT}; within one path, write %2C for a comma`;
+    return { message: 'has several paths', hint };
+  }
   // `.*` is probably a regular expression.
   if (FOREIGN.test(pattern.replace(ANY_SEGMENT, '').replace(/(?<!\.)\*$/, '')))
     return { message: 'has an unsupported pattern', hint: hintFor(pattern) };
@@ -91,7 +101,7 @@ export function pathPatternError(pattern: string): PatternError | undefined {
 /** Names the pattern that was probably meant by a pattern in the syntax of another product. */
 function hintFor(pattern: string): string {
   // A placeholder in place of the alternatives would match far more paths.
-  if (pattern.includes('|')) return 'use a list of paths, such as [/login, /signup]';
+  if (pattern.includes('|')) return LIST_HINT;
 
   const path = pattern.replace(/^[~^=][^/]*|\$$/g, '').replaceAll('[^/]', '.');
   const segments = path.replace(/^\//, '').split('/');

@@ -12,23 +12,13 @@ import { isFileEntry } from '../file-entries.ts';
 import { formatPart, KEY_SOURCES, mayBeMissing } from '../key-sources.ts';
 import type { LimitShape, RouteShape } from '../schema/shapes.ts';
 import { isSecretSource } from './check-key-settings.ts';
-import type { PatternMismatch } from './check-override-keys.ts';
 import { patternMismatchOf } from './check-override-keys.ts';
 import { checkPresence } from './check-tls.ts';
 import { hasTrailingSlash, warnOfTrailingSlash } from './check-trailing-slash.ts';
+import { mismatchInForm } from './pattern-forms.ts';
 import { placedEntriesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
-
-/** What the patterns for a source look like, if all of its values have one form. */
-const VALUE_FORMS: ReadonlyMap<string, { readonly pattern: RegExp; readonly example: string }> =
-  new Map([
-    ['path', { pattern: /^[/*][^{}?]*$/, example: '/login or /static/*' }],
-    ['host', { pattern: /^(?:[a-z\d*._~-]+|\[[\da-f*:.]+\])$/, example: 'shop.example.com' }],
-    ['method', { pattern: /^[A-Z\d_*-]+$/, example: 'GET, or [GET, HEAD]' }],
-    ['asn', { pattern: /^(?:[\d*]+|unknown)$/, example: '15169, or unknown' }],
-    ['country', { pattern: /^(?:[A-Z*]{2}|\*|unknown)$/, example: 'DE, or unknown' }],
-  ]);
 
 /** Checks the conditions of all limits, and whether they leave a route without a limit. */
 export function checkConditions(context: ValidationContext): void {
@@ -98,27 +88,6 @@ function checkTrailingSlashes(limit: LimitShape, context: ValidationContext): vo
       warnOfTrailingSlash('/example/', places.ofEntry(path, i), context);
     }
   }
-}
-
-/** Compares a pattern with the form that all values of its source have. */
-function mismatchInForm(
-  pattern: string,
-  part: readonly KeySource[],
-  setting: 'match' | 'except',
-): PatternMismatch | undefined {
-  const source = formatPart(part);
-  const form = VALUE_FORMS.get(source);
-  if (form === undefined || pattern.startsWith('sha256=') || form.pattern.test(pattern)) {
-    return undefined;
-  }
-
-  const hint = `write it like ${form.example}`;
-  if (!new RegExp(form.pattern, 'i').test(pattern)) {
-    return { reason: `${source} never has this form`, hint };
-  }
-  return setting === 'except'
-    ? { reason: 'patterns in "except" are case-sensitive', hint }
-    : undefined;
 }
 
 function checkExcept(limit: LimitShape, context: ValidationContext): void {
