@@ -5,6 +5,7 @@
 import { reasonOf, SluiceError } from '../base/errors.ts';
 import { pagesOf } from '../base/pages.ts';
 import { printable } from '../base/text/printable.ts';
+import { withHint } from '../config/config-errors.ts';
 import type {
   AdjustmentOutcome,
   AdjustmentsResult,
@@ -14,7 +15,7 @@ import {
   formatUnits,
   MAX_ID_LENGTH,
   MAX_REASON_LENGTH,
-  parseUnits,
+  readUnits,
   UNITS_HINT,
 } from '../extensions/usage/adjustment-units.ts';
 import { callAdmin, printWarning } from './admin-client.ts';
@@ -261,8 +262,11 @@ function adjustmentOf(fields: Fields): RequestedAdjustment | FieldError {
     if (length === 0) return { column, cause: 'is missing (each adjustment needs one)' };
     if (length > max) return { column, cause: `is too long (use at most ${max} characters)` };
   }
-  if (parseUnits(units) === undefined) {
-    return { column: 'units', cause: `is ${units === '' ? 'missing' : 'invalid'} (${UNITS_HINT})` };
+  if (units === '') return { column: 'units', cause: `is missing (${UNITS_HINT})` };
+  // The caller puts the name of the column or the flag before the cause.
+  const reading = readUnits(units, '');
+  if ('error' in reading) {
+    return { column: 'units', cause: withHint(reading.error.message.trim(), reading.error.hint) };
   }
   if (period === undefined) return { ...texts, units };
   if (isPeriod(period)) return { ...texts, units, period };

@@ -93,7 +93,8 @@ describe('SLUICE_ADMIN_TOKEN', () => {
     for (const [token, expected] of [
       ['', /requires a token: set SLUICE_ADMIN_TOKEN\n$/],
       ['an-old-secret-token', /refused the token in SLUICE_ADMIN_TOKEN/],
-      ['“a-quoted-secret”', /SLUICE_ADMIN_TOKEN contains a character/],
+      ['“a-quoted-secret”', /SLUICE_ADMIN_TOKEN: the token must not contain/],
+      [`literal:${TOKEN}`, /refused the token/],
       [`${TOKEN}\r\n`, /^$/],
     ] as const) {
       const { stderr } = await runSluice(['block', '--list', '--admin', app.adminUrl], {

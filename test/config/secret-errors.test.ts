@@ -13,25 +13,35 @@ const LONG = SHORT.repeat(4);
 
 type Mistake = readonly [value: string, cause: RegExp];
 
-const LINE_BREAKS: Mistake[] = [
-  [`${LONG}\n`, /ends with a line break/],
-  [`${LONG}\r\n`, /ends with a line break/],
+const TOKENS: Mistake[] = [
+  ['', /is empty/],
+  [`${LONG} x`, /spaces/],
 ];
-const TOKENS: Mistake[] = [...LINE_BREAKS, ['', /is empty/], [`${LONG} x`, /spaces/]];
-const HEADERS: Mistake[] = [...LINE_BREAKS, [`${LONG}é`, /visible ASCII/]];
+const HEADERS: Mistake[] = [[`${LONG}é`, /visible ASCII/]];
 
 /** One value for each error of each type that can hold a secret. */
 const MISTAKES: readonly (readonly [ValueType, Mistake[]])[] = [
   ['token', TOKENS],
   ['adminToken', [...TOKENS, [SHORT, /at least 16 characters/]]],
-  ['password', [...LINE_BREAKS, ['', /is empty/], [`${LONG}\tx`, /control character/]]],
-  ['secret', [...LINE_BREAKS, [SHORT, /at least 16/], [`${LONG}\tx`, /control character/]]],
+  [
+    'password',
+    [
+      ['', /is empty/],
+      [`${LONG}\tx`, /control character/],
+    ],
+  ],
+  [
+    'secret',
+    [
+      [SHORT, /at least 16/],
+      [`${LONG}\tx`, /control character/],
+    ],
+  ],
   ['fieldValue', HEADERS],
   ['fieldTemplate', [...HEADERS, [`a{${SHORT}}`, /unknown placeholder/]]],
   [
     'redisUrl',
     [
-      [`redis://:${SHORT}@h\n`, /ends with a line break/],
       [`valkeys://:${SHORT}@h`, /must start with redis:/],
       [`redis://:${SHORT}/x@h`, /percent-encode/],
       [`redis:///${SHORT}`, /no host/],

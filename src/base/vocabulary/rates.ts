@@ -1,4 +1,5 @@
 /** The rates of limits, such as `100/1m`, and their notation in the configuration. */
+import { isAmbiguousNumber } from '../ambiguous-numbers.ts';
 import type { CalendarUnit } from '../calendar.ts';
 import { formatMoney, parseMoney } from '../money.ts';
 import { DAY_MS, formatDuration, parseDuration } from '../units.ts';
@@ -24,6 +25,8 @@ const RATE_PATTERN = /^(\d+|\$[\d.]+)\/(\d*)(ms|s|m|h|d|w|mo)$/;
 /**
  * Parses a rate such as `100/1m`, `100/m` or `$0.50/1d`. Returns `undefined` if it is invalid or
  * zero. Only months follow the calendar; see {@link withCalendar} for days and weeks.
+ *
+ * Stored overrides depend on all that it accepts. Use `readRate` for a rate that a user enters.
  */
 export function parseRate(text: string): Rate | undefined {
   const [, amount = '', length = '', unit = ''] = RATE_PATTERN.exec(text) ?? [];
@@ -47,7 +50,13 @@ function windowOf(length: number, unit: string): Omit<Rate, 'count'> | undefined
 /** Formats a rate in its canonical form, such as `100/1m` or `$50/1mo`. */
 export function formatRate({ count, windowMs, calendar, isMoney }: Rate): string {
   const window = calendar === undefined ? formatDuration(windowMs) : `1${calendar}`;
-  return `${isMoney ? formatMoney(count) : count}/${window}`;
+  return `${isMoney ? formatBudget(count) : count}/${window}`;
+}
+
+/** Writes `$1.1250` for `$1.125`, which is refused if a user enters it again. */
+function formatBudget(units: number): string {
+  const dollars = formatMoney(units);
+  return isAmbiguousNumber(dollars) ? `${dollars}0` : dollars;
 }
 
 /** Returns the unit of a period from its length, which a clock change can extend by an hour. */

@@ -12,13 +12,8 @@ import { reporter, warner } from './validation-context.ts';
 
 /** The routes of the admin listener that never need a token. */
 const PUBLIC_PATHS: ReadonlySet<string> = new Set(['/healthz', '/readyz', '/metrics']);
-/** A variable as a shell writes it. Sluice inserts only variables with braces. */
-const SHELL_VARIABLE = /^\$[A-Z_][A-Z0-9_]*$/;
 
-/**
- * Reports listeners without a token that other machines, routes or peers could reach. Warns of
- * secrets that are easy to guess.
- */
+/** Reports listeners without a token that other machines, routes or peers could reach. */
 export function checkAdmin(context: ValidationContext): void {
   if (hasToken(context.file, 'admin')) {
     checkScopes(context);
@@ -30,30 +25,6 @@ export function checkAdmin(context: ValidationContext): void {
 
   if (!hasToken(context.file, 'forwardAuth')) {
     requireLoopback('forwardAuth', 'forward auth', 'SLUICE_FORWARD_AUTH_TOKEN', context);
-  }
-
-  checkGuessableSecrets(context);
-}
-
-/** Warns of a secret such as `$SLUICE_ADMIN_TOKEN`. It works, so no failure reveals it. */
-function checkGuessableSecrets(context: ValidationContext): void {
-  const { admin, forwardAuth, peers } = context.file;
-  const check = (path: string, secret: string | undefined): void => {
-    if (secret === undefined || !SHELL_VARIABLE.test(secret)) return;
-    const message =
-      'this secret is used as written, and is easy to guess because it looks like the name of a ' +
-      'variable';
-    const hint = `in a configuration file, write a variable as \${NAME}, not $NAME`;
-    warner(context, 'guessable-secret').atValue(path, message, hint);
-  };
-
-  check('admin/token', admin.token);
-  for (const { name, token } of admin.tokens.values()) check(`admin/tokens/${name}/token`, token);
-  for (const [i, token] of forwardAuth?.tokens?.entries() ?? []) {
-    check(context.places.ofEntry('forwardAuth/token', i), token);
-  }
-  for (const [i, secret] of peers?.secrets?.entries() ?? []) {
-    check(context.places.ofEntry('peers/secret', i), secret);
   }
 }
 

@@ -15,7 +15,7 @@ import type {
   AdjustmentRefusal,
   RequestedAdjustment,
 } from './adjustment-schema.ts';
-import { formatUnits, parseUnits, UNITS_HINT } from './adjustment-units.ts';
+import { formatUnits, readUnits } from './adjustment-units.ts';
 import { KeyPeriods } from './key-periods.ts';
 import { contentsOf } from './list-contents.ts';
 import type { UsageRoutesDeps } from './list-query.ts';
@@ -188,10 +188,12 @@ export class AdjustmentBatch {
   }
 
   #unitsOf(written: number | string): number {
-    const parsed = parseUnits(String(written));
-    if (parsed === undefined) {
-      throw new ProblemError({ status: 400, detail: 'the units are invalid', hint: UNITS_HINT });
+    const reading = readUnits(String(written), 'the field units');
+    if ('error' in reading) {
+      const { message, hint } = reading.error;
+      throw new ProblemError({ status: 400, detail: message, hint });
     }
+    const parsed = reading.value;
     if (!parsed.isMoney || countsMoney(this.#limit)) return parsed.units;
 
     const detail = 'the units are dollars, but this limit does not count money';

@@ -1,5 +1,7 @@
 /** The values that an adjustment may have, for the admin API and for `sluice usage adjust`. */
 import { formatMoney, parseMoney } from '../../base/money.ts';
+import type { ParseResult } from '../../config/addresses.ts';
+import { ambiguityOf } from '../../config/numbers.ts';
 
 /** Thousands of such adjustments still add up to an exact number. */
 export const MAX_UNITS = 1_000_000_000_000;
@@ -17,14 +19,18 @@ export interface WrittenUnits {
   readonly isMoney: boolean;
 }
 
-/** Reads a text such as `1500`, `-200` or `-$1.50`. Returns `undefined` if it is invalid. */
-export function parseUnits(text: string): WrittenUnits | undefined {
+/** Reads a text such as `1500`, `-200` or `-$1.50`. Errors call it `shown`. */
+export function readUnits(text: string, shown: string): ParseResult<WrittenUnits> {
+  const ambiguity = ambiguityOf(text, shown);
+  if (ambiguity !== undefined) return { error: ambiguity };
+
   const magnitude = text.replace(/^[+-]/, '');
   const isMoney = !/^\d+$/.test(magnitude);
   const units = isMoney ? parseMoney(magnitude) : Number(magnitude);
-  if (units === undefined || units > MAX_UNITS) return undefined;
-
-  return { units: text.startsWith('-') && units > 0 ? -units : units, isMoney };
+  if (units === undefined || units > MAX_UNITS) {
+    return { error: { code: 'bad-units', message: `${shown} is invalid`, hint: UNITS_HINT } };
+  }
+  return { value: { units: text.startsWith('-') && units > 0 ? -units : units, isMoney } };
 }
 
 /** Formats units for people: `1 unit`, `-200 units` or `$1.50`. */

@@ -1,10 +1,15 @@
 /** Reads and watches `redis.passwordFile`. */
-import { readFileSync } from 'node:fs';
 import type { Clock } from '../../base/clock.ts';
 import { isOutOfFiles } from '../../base/errors.ts';
 import { FileWatcher } from '../../base/file-watcher.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
+import { readTextFile } from '../../base/text/text-file.ts';
+import { withHint } from '../../config/config-errors.ts';
 import { unreadableReason } from '../../config/pem-files.ts';
+import { readSecretText } from '../../config/secrets.ts';
+
+/** The longest passwords are the access tokens of cloud providers, which have a few kilobytes. */
+const MAX_BYTES = 64 * 1024;
 
 /** The dependencies of {@link PasswordFile}. */
 export interface PasswordFileOptions {
@@ -34,7 +39,11 @@ export class PasswordFile {
   read(): { readonly password: string } | { readonly error: string } {
     const name = `redis.passwordFile ${this.path}`;
     try {
-      const password = readFileSync(this.path, 'utf8').replace(/(?<![\r\n])[\r\n]+$/, '');
+      const reading = readSecretText(readTextFile(this.path, MAX_BYTES));
+      if ('error' in reading) {
+        return { error: `${name}: ${withHint(reading.error.message, reading.error.hint)}` };
+      }
+      const password = reading.value;
       return password.trim() === '' ? { error: `${name} is empty` } : { password };
     } catch (error) {
       if (isOutOfFiles(error)) this.#watcher.forgetContent();
