@@ -67,7 +67,7 @@ describe('routes', () => {
           },
         }),
         { match: { path: '/down' }, upstream: 'down', responseHeaders: { set: HSTS } },
-        forwarded('/limited', { limits: ['one'], responseHeaders: { set: { ...HSTS, ...CORS } } }),
+        forwarded('/limited', { name: 'limited', limits: ['one'], responseHeaders: { set: { ...HSTS, ...CORS } } }),
         host('www.example.com', {
           redirect: { to: 'https://example.com' },
           responseHeaders: { set: HSTS },
@@ -83,6 +83,7 @@ describe('routes', () => {
           redirect: { to: 'https://find.example.com/?from=old#top', status: 302 },
         },
         {
+          name: 'closed',
           match: { path: '/closed' },
           respond: { status: 503, body: '<h1>Geschloßen</h1>', contentType: 'text/html' },
           limits: ['one'],

@@ -117,7 +117,7 @@ async function start(rules: object) {
 test('all combinations of hosts and paths share one name and one position', async () => {
   const match = { host: ['a.com', 'b.com'], path: ['/login', '/signup'] };
   await using gateway = await start({
-    routes: [{ match, upstream: 'app', limits: ['per-route'] }, { upstream: 'app' }],
+    routes: [{ name: 'auth', match, upstream: 'app', limits: ['per-route'] }, { upstream: 'app' }],
     limits: { 'per-route': { key: 'route', rate: '4/1h' } },
   });
   for (const status of [200, 429]) {
@@ -129,8 +129,8 @@ test('all combinations of hosts and paths share one name and one position', asyn
   assert.equal((await gateway.get('/signup', 'c.com')).status, 200);
 
   const metrics = await request({ port: gateway.app.adminPort, path: '/metrics' });
-  const names = Array.from(metrics.text().matchAll(/route="(route-\d+)"/g), ([, name]) => name);
-  assert.deepEqual(new Set(names), new Set(['route-1', 'route-2']));
+  const names = Array.from(metrics.text().matchAll(/route="(auth|route-\d+)"/g), ([, name]) => name);
+  assert.deepEqual(new Set(names), new Set(['auth', 'route-2']));
 });
 
 test('a route and its alternative replace the prefix of the entry that matches', async () => {

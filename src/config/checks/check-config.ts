@@ -27,6 +27,7 @@ import { checkParams } from './check-params.ts';
 import { checkRequestId } from './check-request-id.ts';
 import { checkRequiredCustomers } from './check-required-customers.ts';
 import { checkRoute } from './check-route.ts';
+import { checkRouteNames } from './check-route-names.ts';
 import { checkRouteOrder } from './check-route-order.ts';
 import { checkEtcd, checkPeers, checkRedis, checkSharing, requireBlock } from './check-sharing.ts';
 import { checkListenerTls, checkPresence, checkTlsFiles, checkUpstreamTls } from './check-tls.ts';
@@ -61,6 +62,7 @@ export function checkSemantics(context: ValidationContext): void {
   checkUpstreamTls(context);
   checkUpstreams(context);
   checkRouteOrder(context);
+  checkRouteNames(context);
   checkReferences(context);
   checkOtherwise(context);
   checkParams(context);

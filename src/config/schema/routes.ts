@@ -161,7 +161,8 @@ export const routeSettings = section(
       'name',
       { unset: 'default' },
       'Name of the route in metrics and logs. Default: `route-1`, `route-2` and so on, by ' +
-        'position in the list.',
+        'position in the list. Required if there are several routes, and a limit of this route ' +
+        'has `route` in its `key`.',
     ),
     match: matchSettings,
     ...targetSettings(308),
