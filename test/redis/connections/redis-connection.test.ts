@@ -40,7 +40,7 @@ describe('the connection to Redis', () => {
     await assertOrdered(gateway);
   });
 
-  it('does not ask for maintenance notifications, which make ioredis reject calls', async () => {
+  it('sends no optional CLIENT commands, which a user may be denied', async () => {
     await using redis = await startRedis();
     // MONITOR does not show the commands that a server does not know.
     let sent = '';
@@ -65,6 +65,8 @@ describe('the connection to Redis', () => {
       async () => (await gateway.strategy.reserve([ONE])).failure === undefined,
     );
     assert.match(sent, /hello/i);
+    assert.doesNotMatch(sent, /setinfo/i);
+    // Maintenance notifications would also make ioredis reject calls.
     assert.doesNotMatch(sent, /maint_notifications/i);
   });
 

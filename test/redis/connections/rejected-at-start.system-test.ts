@@ -360,7 +360,8 @@ describe('Redis revokes access while the instance runs', { concurrency: 2 }, () 
     [
       'a command of the scripts',
       ['-mget'],
-      /missing permission for a command or key of the Lua scripts/,
+      // Redis 7.2 and newer name the command.
+      /missing permission for (?:mget|a command or key of the Lua scripts) \(NOPERM\)/,
     ],
     ['the keys', ['resetkeys'], /missing permission for the keys \(NOPERM\)/],
   ];

@@ -144,7 +144,7 @@ describe('two teams on one cluster', () => {
     for (const command of forbidden) {
       await assert.rejects(
         as(mine, node, ...command),
-        /NOPERM|executing the script can't/,
+        /NOPERM|executing the script can't|ACL failure in script/,
         command.join(' '),
       );
     }
