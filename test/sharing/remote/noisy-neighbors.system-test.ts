@@ -105,7 +105,7 @@ const ROUTES = [
     limits: [`${name}-shared`, `${name}-own`],
   })),
   { path: '/single', limits: ['units', 'permits', 'single'] },
-].map(({ path, limits }) => ({ match: { path }, upstream: 'app', limits }));
+].map(({ path, limits }) => ({ name: path.slice(1), match: { path }, upstream: 'app', limits }));
 
 /** Creates the customers, and waits until all instances know them. */
 async function createTeams({ apps }: PairWithStore): Promise<void> {
