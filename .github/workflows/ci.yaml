@@ -21,6 +21,7 @@ jobs:
         # If a job takes more than about 15 minutes, split its stage into more shards.
         stage:
           - check
+          - redis
           - system 1/2
           - system 2/2
           - serial
@@ -39,7 +40,7 @@ jobs:
         with:
           go-version: stable
           cache: false
-      # The tests install Traefik, actionlint and llama.cpp with micromamba.
+      # The tests install Redis 8.8, Traefik, actionlint and llama.cpp with micromamba.
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           micromamba-version: 2.7.0-0

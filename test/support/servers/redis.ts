@@ -55,13 +55,13 @@ export const NO_CREDENTIALS: ServerAccess = {
   tls: undefined,
 };
 
-/** The server that tests start. `SLUICE_TEST_REDIS` selects `redis-6.2` or `valkey` instead. */
+/** The server that tests start. `SLUICE_TEST_REDIS` selects another one, such as `redis-8.8`. */
 export const REDIS_SERVER = selectedServer();
 
 function selectedServer(): ServerName {
   const name = process.env['SLUICE_TEST_REDIS'] ?? 'redis-server';
   if (!isServerName(name))
-    throw new Error(`SLUICE_TEST_REDIS: use redis-6.2 or valkey, not ${name}`);
+    throw new Error(`SLUICE_TEST_REDIS: use redis-6.2, redis-8.8 or valkey, not ${name}`);
   return name;
 }
 
