@@ -31,6 +31,8 @@ const SHEET_FIXES: Fixes = {
 export interface CheckedEntry<Change> {
   readonly result: EntryResult;
   readonly change?: Change;
+  /** The bytes that the change adds to the records. */
+  readonly growth?: number;
 }
 
 /** What the check of a customer needs to know about its request. */
@@ -62,7 +64,7 @@ export function checkCustomerEntry(
     checkNewFields(client, withoutNulls(fields), deps);
     const change = updateOf(client, fields, deps);
     requireScopeToLeaveTeam(request, client, change.compute(current), deps);
-    return { result, change };
+    return { result, change, growth: deps.recordRoom.growthOf(change.id, value) };
   } catch (error) {
     return { result: invalidResult(error, entry, client) };
   }
@@ -82,7 +84,7 @@ export function checkTeamEntry(entry: TeamEntry, deps: AdminDeps): CheckedEntry<
   try {
     const change = { name, fields };
     checkTeamChange(change, deps.config());
-    return { result, change };
+    return { result, change, growth: deps.recordRoom.growthOf({ kind: 'team', client }, value) };
   } catch (error) {
     return { result: invalidResult(error, entry, undefined) };
   }

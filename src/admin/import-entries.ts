@@ -56,6 +56,8 @@ export interface EntryResult {
 export interface ImportResults {
   readonly teams: EntryResult[];
   readonly customers: EntryResult[];
+  /** After a dry run, the bytes that this batch and the earlier batches would add, if any. */
+  readonly addedBytes?: number;
   /** Present if the batch is stored, but could not be saved to the disk. */
   readonly warning?: string;
 }

@@ -1,4 +1,5 @@
 /** Checks the entries of `PUT /v1/customers`, and names each invalid entry without its key. */
+import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import { yieldingPages } from '../base/pages.ts';
 import { printable } from '../base/text/printable.ts';
@@ -11,14 +12,15 @@ import { ProblemError } from '../http/problems/problem-error.ts';
 import { hashText } from '../request/keys/key-hash.ts';
 import { escapeValue } from '../request/keys/key-text.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import { membersOf } from './json-members.ts';
 import { refuseLabelAsCustomer } from './label-checks.ts';
 import { RECORDS_PER_ITERATION } from './record-api.ts';
 import { idOfClient, invalid } from './record-checks.ts';
 
+/** The most entries in one import. */
+export const IMPORT_SIZE = 5_000;
 /** An error quotes at most this many characters of a label, which may be too long to be valid. */
 const MAX_QUOTED_LABEL = 100;
-/** Matches the names that JavaScript moves to the start of an object, whatever their position. */
-const INTEGER = /^(?:0|[1-9]\d{0,9})$/;
 
 /** What an import needs in addition to the instance. */
 export interface ImportChecks {
@@ -30,23 +32,32 @@ export interface ImportChecks {
 
 /** One property of the object `customers`. */
 interface Entry {
-  /** The position in the object, starting at 1. It is undefined if it is not known. */
-  readonly position: number | undefined;
+  /** The position in the object, starting at 1. */
+  readonly position: number;
   /** A key or an ID. */
   readonly name: string;
   readonly value: unknown;
+  /** The value as it is written. */
+  readonly json: string;
+}
+
+/** The changes of an import, and the bytes that they add to the records. */
+export interface CheckedImport {
+  readonly updates: RecordUpdate<Customer>[];
+  readonly growth: number;
 }
 
 /**
  * Returns the changes of an import. Requests are served in between.
+ * @param bodyJson the body of the request, whose only field is the object `customers`
  * @throws ProblemError with the status of the first invalid entry, and with all of them in `errors`
  */
 export async function checkImport(
-  customers: Readonly<Record<string, unknown>>,
+  bodyJson: string,
   checks: ImportChecks,
   deps: AdminDeps,
-): Promise<RecordUpdate<Customer>[]> {
-  const entries = entriesOf(customers);
+): Promise<CheckedImport> {
+  const entries = entriesOf(bodyJson);
   const problems = new Map<Entry, Problem>();
   const checkEach = async (check: (entry: Entry) => void): Promise<void> => {
     for await (const page of yieldingPages(deps.clock, entries, RECORDS_PER_ITERATION)) {
@@ -64,20 +75,24 @@ export async function checkImport(
   const values = new Map<string, Customer>();
   const clients = new Map<Entry, string>();
   const labels = new LabelIndex();
+  let growth = 0;
   await checkEach((entry) => {
     const malformed = checks.whyMalformed(entry.value);
     if (malformed !== undefined) throw invalid(malformed);
 
     const value = entry.value as Customer;
+    refuseRepeatedField(entry.json, value);
     const { client } = idOfClient('customer', entry.name, value, deps);
     const earlier = values.get(client);
     if (earlier !== undefined && !isDeepStrictEqual(earlier, value)) {
       throw invalid(
         `the import names ${client} twice, with different values`,
-        'keep only one spelling of its key',
+        'keep only one entry for its key',
       );
     }
     checks.checkScope(client, value);
+    if (earlier === undefined)
+      growth += deps.recordRoom.growthOf({ kind: 'customer', client }, value);
     values.set(client, value);
     clients.set(entry, client);
     labels.add(client, value);
@@ -88,20 +103,47 @@ export async function checkImport(
   });
 
   refuseIfAny(entries.flatMap((entry) => problems.get(entry) ?? []));
-  return Array.from(values, ([client, value]) => ({
-    id: { kind: 'customer', client },
-    compute: () => value,
+  const updates = Array.from(
+    values,
+    ([client, value]): RecordUpdate<Customer> => ({
+      id: { kind: 'customer', client },
+      compute: () => value,
+    }),
+  );
+  return { updates, growth };
+}
+
+/**
+ * Reads the entries from the JSON, because the parsed body has only the last of two equal names.
+ * @throws ProblemError 400 if there are several lists, or too many entries
+ */
+function entriesOf(bodyJson: string): Entry[] {
+  const [customers, another] = membersOf(bodyJson);
+  assert(customers !== undefined, 'the schema requires the field customers');
+  if (another !== undefined) {
+    throw invalid('the body has the field customers twice', 'put all entries into one object');
+  }
+
+  const members = membersOf(customers.json)
+    .take(IMPORT_SIZE + 1)
+    .toArray();
+  if (members.length > IMPORT_SIZE) {
+    throw invalid(`the import has more than ${IMPORT_SIZE} entries`, 'split it into several');
+  }
+  return members.map(({ name, json }, i) => ({
+    position: i + 1,
+    name,
+    json,
+    value: JSON.parse(json),
   }));
 }
 
-function entriesOf(customers: Readonly<Record<string, unknown>>): Entry[] {
-  const properties = Object.entries(customers);
-  const isInOrder = !properties.some(([name]) => INTEGER.test(name));
-  return properties.map(([name, value], i) => ({
-    position: isInOrder ? i + 1 : undefined,
-    name,
-    value,
-  }));
+/** @throws ProblemError 400 if the JSON of a customer gives one field different values */
+function refuseRepeatedField(json: string, customer: Customer): void {
+  for (const field of membersOf(json)) {
+    if (JSON.parse(field.json) === Reflect.get(customer, field.name)) continue;
+    throw invalid(`it has the field ${field.name} twice, with different values`, 'keep only one');
+  }
 }
 
 /** Puts the position, the label and the ID or the hash of an entry in front of its problem. */
@@ -116,8 +158,8 @@ function withName({ position, name, value }: Entry, problem: Problem): Problem {
     'value' in id ? id.value : hashText(escapeValue(name)),
   ];
 
-  const entry = position === undefined ? 'the entry' : `entry ${position}`;
-  return { ...problem, detail: printable(`${entry} (${names.join(', ')}): ${problem.detail}`) };
+  const entry = `entry ${position} (${names.join(', ')})`;
+  return { ...problem, detail: printable(`${entry}: ${problem.detail}`) };
 }
 
 /** @throws ProblemError with the first problem, and a line for each problem in `errors` */

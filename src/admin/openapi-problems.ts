@@ -23,6 +23,7 @@ const PROBLEMS = {
   503:
     'The store is unreachable, the gateway is not ready, or no replica of Redis has confirmed a ' +
     'block or a removal.',
+  507: 'The records have reached the limit of their size.',
 } as const;
 
 /**

@@ -159,6 +159,11 @@ export function changeOptions<T extends object>(
   return routeOptions(operation, summary, scopes, result, { response, ...input });
 }
 
+/** Returns the schemas of all responses to a change for which the records may have no room. */
+export function boundedResponsesOf(result: TObject) {
+  return { ...changeResponsesOf(result), ...problems(507) };
+}
+
 /** Returns the schemas of all responses to a change. */
 export function changeResponsesOf(result: TObject) {
   return { ...responsesOf(result), ...problems(307, 412) };

@@ -54,6 +54,16 @@ interface Checked<Entry = TeamEntry | CustomerEntry> extends SheetEntry<Entry> {
   readonly result: EntryResult;
 }
 
+/** The checked entries of a list, and the bytes that the import would add up to its end. */
+interface CheckedList<Entry> {
+  readonly checked: Checked<Entry>[];
+  readonly addedBytes: number | undefined;
+}
+
+/** Whether a request only checks its batch, or stores it. */
+type Mode =
+  { readonly dryRun: true; readonly addedBytes: number | undefined } | { readonly more: boolean };
+
 /** All entries of a file, without repetitions. */
 type Plan = Readonly<Record<List, readonly Checked[]>>;
 
@@ -77,8 +87,8 @@ export function importCustomersCommand(path: string, flags: ImportFlags): Promis
 
 /** Sends all entries as a dry run, and notes their errors in the sheet. */
 async function check(sheet: CustomerSheet, target: Target): Promise<Plan> {
-  const teams = await checkList('teams', sheet.teams, target);
-  const customers = await checkList('customers', sheet.customers, target);
+  const { checked: teams, addedBytes } = await checkList('teams', sheet.teams, undefined, target);
+  const { checked: customers } = await checkList('customers', sheet.customers, addedBytes, target);
   for (const { row, result } of [...teams, ...customers]) {
     if (result.error !== undefined) sheet.reject(row, result.error);
   }
@@ -91,22 +101,29 @@ async function check(sheet: CustomerSheet, target: Target): Promise<Plan> {
   return { teams, customers: distinct };
 }
 
+/**
+ * Sends one list as a dry run. Each batch carries the bytes that the earlier batches would add, so
+ * that a file for which the records have no room fails before its first row is stored.
+ */
 async function checkList<Entry>(
   list: List,
   entries: readonly SheetEntry<Entry>[],
+  earlierBytes: number | undefined,
   target: Target,
-): Promise<Checked<Entry>[]> {
+): Promise<CheckedList<Entry>> {
   const checked: Checked<Entry>[] = [];
+  let addedBytes = earlierBytes;
   for (const batch of batchesOf(entries)) {
     showProgress(`checking ${list}`, checked.length, entries.length);
-    const results = (await send(list, batch, { dryRun: true }, target))[list];
+    const response = await send(list, batch, { dryRun: true, addedBytes }, target);
+    addedBytes = response.addedBytes;
     for (const [i, { row, entry }] of batch.entries()) {
-      const result = results[i];
+      const result = response[list][i];
       if (result === undefined) throw new Error(`${target.admin.url} has not checked all rows`);
       checked.push({ row, entry, result });
     }
   }
-  return checked;
+  return { checked, addedBytes };
 }
 
 /** @throws Error if any row is bad, after it has listed all of them */
@@ -196,7 +213,7 @@ function* batchesOf<Item extends SheetEntry<unknown>>(items: readonly Item[]): G
 async function send(
   list: List,
   batch: readonly SheetEntry<unknown>[],
-  mode: { readonly dryRun: true } | { readonly more: boolean },
+  mode: Mode,
   { admin, source }: Target,
 ): Promise<ImportResults> {
   const body = { [list]: batch.map(({ entry }) => entry), source, ...mode };

@@ -1,9 +1,17 @@
-/** `PUT /v1/customers` names all of its invalid entries, and never by their key. */
+/** `PUT /v1/customers` misreads no entry, and names the invalid entries, but never by their key. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { Problem } from '../../src/http/problems/problem-error.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
+import { request } from '../support/clients/http.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
+
+type Shop = Awaited<ReturnType<typeof startShop>>;
+
+function sendAsIs({ app }: Shop, body: string | Buffer, method = 'PUT', path = '/v1/customers') {
+  const headers = { 'content-type': 'application/json' };
+  return request({ port: app.adminPort, method, path, headers, body });
+}
 
 async function refusalOf(customers: object, config: object = SHOP): Promise<Problem> {
   await using shop = await startShop(config);
@@ -40,9 +48,10 @@ it('an import lists each invalid entry with its position, label and hash', async
   );
 });
 
-it('an import gives no position if a numeric key has changed the order of the entries', async () => {
-  const { detail } = await refusalOf({ secret: { plan: 'gold', label: 'ACME' }, 42: {} });
-  assert.match(detail, /^the entry \("ACME", sha256=/);
+it('an import counts positions as they are written, also with a numeric key', async () => {
+  await using shop = await startShop();
+  const reply = await sendAsIs(shop, '{"customers":{"secret":{"plan":"gold"},"42":{}}}');
+  assert.match((reply.json() as Problem).detail, /^entry 1 \(sha256=/);
 });
 
 it('an import does not quote a key that it could take for a claim', async () => {
@@ -50,4 +59,57 @@ it('an import does not quote a key that it could take for a claim', async () => 
   const config = { jwt, customers: 'jwt:sub|header:x-api-key', routes: [{ respond: {} }] };
   const { detail } = await refusalOf({ secret: { team: '' } }, config);
   assert.match(detail, /^entry 1 .* not clear whether this is an API key/);
+});
+
+it('an import refuses a repeated name, unless its values are equal', async () => {
+  await using shop = await startShop();
+  const errors = {
+    '{"customers":{"k":{"plan":"pro"},"\\u006b":{}}}': /entry 2 .* twice, with different values/,
+    '{"customers":{"k":{"plan":"gold","plan":"pro"}}}': /entry 1 .* the field plan twice/,
+    '{"customers":{"k":{}},"customers":{"other":{}}}': /the field customers twice/,
+    [`{"customers":{${'"k":{},'.repeat(5_000)}"k":{}}}`]: /more than 5000 entries/,
+  };
+  for (const [body, error] of Object.entries(errors)) {
+    const reply = await sendAsIs(shop, body);
+    assert.equal(reply.status, 400);
+    assert.match(reply.text(), error);
+  }
+  assert.equal(await shop.statusOf('k'), 401);
+
+  const value = { label: 'a "b": {c}, [d] \\' };
+  const entry = `"k" : ${JSON.stringify(value, undefined, 2)}`;
+  const reply = await sendAsIs(shop, `\ufeff{ "customers": {\r\n${entry},\r\n${entry}\r\n} }`);
+  assert.deepEqual(reply.json(), { imported: 1 });
+  assert.deepEqual((await shop.admin('GET', '/v1/customers/k')).json(), value);
+  assert.deepEqual((await sendAsIs(shop, '{"customers":{}}')).json(), { imported: 0 });
+});
+
+it('a body in Latin-1 is refused, unless it revokes a key', async () => {
+  await using shop = await startShop();
+  const customers = JSON.stringify({ customers: { k: { team: 'Müller' }, l: { team: 'Möller' } } });
+  for (const encoding of ['latin1', 'utf16le'] as const) {
+    const refused = await sendAsIs(shop, Buffer.from(`\ufeff${customers}`, encoding));
+    assert.equal(refused.status, 400);
+    assert.match(refused.text(), /not UTF-8.*save the file as UTF-8/);
+  }
+  assert.equal((await sendAsIs(shop, customers)).status, 200);
+
+  const note = Buffer.from('{"reason":"gekündigt"}', 'latin1');
+  await sendAsIs(shop, note, 'PUT', '/v1/blocked/header:x-api-key=k');
+  await sendAsIs(shop, note, 'DELETE', '/v1/customers/l');
+  assert.deepEqual([await shop.statusOf('k'), await shop.statusOf('l')], [403, 401]);
+});
+
+it('a new key with a percent escape must say how it is meant', async () => {
+  const { detail, hint } = await refusalOf({ 'secret%2Bx%3D': {} });
+  assert.match(`${detail} ${hint}`, /^entry 1 .* whether a % .* write %25/);
+
+  await using shop = await startShop();
+  assert.equal((await shop.admin('PUT', '/v1/customers/a%252Bx', {})).status, 400);
+  const customers = { 'a%252Bx': {}, 'header:x-api-key=b%3D': {}, 'c%20d': {}, '100%': {} };
+  assert.equal((await shop.admin('PUT', '/v1/customers', { customers })).status, 200);
+  for (const key of ['a%2Bx', 'b=', 'c d', '100%']) assert.equal(await shop.statusOf(key), 200);
+
+  const stored = { customers: { 'b%3D': { plan: 'pro' } } };
+  assert.equal((await shop.admin('PUT', '/v1/customers', stored)).status, 200);
 });

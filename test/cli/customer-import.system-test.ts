@@ -5,7 +5,12 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { MAX_BATCH_ENTRIES } from '../../src/admin/import-entries.ts';
+import { RecordRoom } from '../../src/admin/record-room.ts';
+import { systemClock } from '../../src/base/clock.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { Records } from '../../src/customers/records/records.ts';
 import { request } from '../support/clients/http.ts';
+import { startAdminOnly } from '../support/instances/admin-server.ts';
 import { logLines } from '../support/instances/app.ts';
 import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
@@ -41,6 +46,19 @@ function filler(count: number): string {
 }
 
 describe('sluice customer import', () => {
+  it('stores nothing if the records have room for each batch, but not for the file', async () => {
+    const records = new Records(systemClock);
+    const maxBytes = MAX_BATCH_ENTRIES * 1_000;
+    const recordRoom = new RecordRoom(records.replica, maxBytes, systemClock, silentLogger);
+    await using admin = await startAdminOnly({ records, recordRoom });
+
+    const file = `key,label,team\n${filler(2 * MAX_BATCH_ENTRIES)}`;
+    const { code, stderr } = await customer(admin.port, ['import', '-'], file);
+    assert.equal(code, 1);
+    assert.match(stderr, /nothing was changed, .* the limit for imports/);
+    assert.equal(records.size, 0);
+  });
+
   it('adds keys and teams to a fleet, and later changes only the given columns', async () => {
     await using redis = await startRedis();
     const config = {

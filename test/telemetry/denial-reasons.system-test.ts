@@ -102,6 +102,18 @@ describe('the line of a denial', () => {
     assert.deepEqual(reasonIn(await send(app, 2)), { customer: team, rate });
   });
 
+  it('has a label without the control characters that jq -r would print', async () => {
+    await using app = await start({ api: API });
+    const label = 'A\x1b[2K\r\n\x9b می\u200cشود';
+    await register(app, { label });
+    const { customer } = await send(app, 2);
+    assert.equal(customer, 'A\ufffd[2K\ufffd\ufffd\ufffd می\u200cشود');
+
+    const stored = await request({ port: app.adminPort, path: `/v1/customers/${KEY}` });
+    assert.doesNotMatch(stored.text(), /\p{Cc}/u);
+    assert.deepEqual(stored.json(), { label });
+  });
+
   it('has no customer with log.keys: none', async () => {
     await using app = await start({ api: API }, { log: { keys: 'none' } });
     await register(app, ACME);

@@ -22,10 +22,10 @@ import { customerWarnings } from '../customer-warnings.ts';
 import { refuseLabelAsKey } from '../label-checks.ts';
 import { problems } from '../openapi-problems.ts';
 import {
+  boundedResponsesOf,
   Customer,
   catchUpIf,
   changeOptions,
-  changeResponsesOf,
   closed,
   Outcome,
   PAGE_SIZE,
@@ -106,7 +106,7 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
   const summary = 'Register the API key of a new customer';
   const options = routeOptions('add customer', summary, ['customers'], Registered, {
     body: Registration,
-    response: { ...changeResponsesOf(Registered), ...problems(409) },
+    response: { ...boundedResponsesOf(Registered), ...problems(409) },
   });
 
   app.post('/v1/customers', options, async (request) => {
@@ -127,7 +127,8 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
       return value;
     };
     const id = { kind: 'customer', client } as const;
-    const updated = await storeChange(request, { id, compute: register }, deps);
+    const update = deps.recordRoom.bounded({ id, compute: register });
+    const updated = await storeChange(request, update, deps);
     const warnings = customerWarnings(client, undefined, value, deps);
     const { outcome } = await confirmChanges(request, [updated], deps, warnings);
     return { client, ...value, ...outcome };
@@ -183,6 +184,7 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
   const options = changeOptions('update customer', summary, ['customers'], Patched, {
     params: Type.Object({ client: Type.String() }),
     body: Patch,
+    response: boundedResponsesOf(Patched),
   });
 
   app.patch('/v1/customers/:client', options, async (request) => {
@@ -198,7 +200,7 @@ function addPatch(app: AdminApp, deps: AdminDeps): void {
       throw new ProblemError({ status: 404, detail: 'there is no such customer' });
     };
     const id = { kind: 'customer', client } as const;
-    const update = { id, compute: patch, fields: Object.keys(body) };
+    const update = deps.recordRoom.bounded({ id, compute: patch, fields: Object.keys(body) });
     const updated = await storeChange(request, update, deps);
     const { before, after } = updated;
     assert.ok(after !== null, 'an edit deletes no customer');

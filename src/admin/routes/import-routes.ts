@@ -17,6 +17,7 @@ import {
 import { MAX_BATCH_ENTRIES, MAX_IMPORTED_KEY_LENGTH } from '../import-entries.ts';
 import { ImportKeys } from '../import-keys.ts';
 import {
+  boundedResponsesOf,
   Customer,
   changeOptions,
   closed,
@@ -58,6 +59,15 @@ const ImportedTeam = Type.Object(
   { ...closed, description: 'A missing field is kept.' },
 );
 
+const AddedBytes = Type.Optional(
+  Type.Integer({
+    minimum: 0,
+    description:
+      'The bytes that the dry runs so far would add to the records. Send the number from each ' +
+      'response with the next dry run, to check whether all batches fit together.',
+  }),
+);
+
 const Batch = Type.Object(
   {
     teams: Type.Optional(Type.Array(ImportedTeam, { maxItems: MAX_BATCH_ENTRIES })),
@@ -68,6 +78,7 @@ const Batch = Type.Object(
     dryRun: Type.Optional(
       Type.Boolean({ description: 'Stores nothing, and reports invalid entries in the results.' }),
     ),
+    addedBytes: AddedBytes,
     more: Type.Optional(
       Type.Boolean({
         description:
@@ -95,12 +106,20 @@ const Results = Type.Array(
   }),
   { description: 'One result for each entry, in the same order.' },
 );
-const Imported = Type.Object({ teams: Results, customers: Results, ...Outcome.properties });
+const Imported = Type.Object({
+  teams: Results,
+  customers: Results,
+  addedBytes: AddedBytes,
+  ...Outcome.properties,
+});
 
 /** Adds the route that checks, or checks and stores, a batch of teams and customers. */
 export function importRoutes(app: AdminApp, deps: AdminDeps): void {
   const summary = `Add or change up to ${MAX_BATCH_ENTRIES} customers and teams, or check them`;
-  const options = changeOptions('import batch', summary, ['customers'], Imported, { body: Batch });
+  const options = changeOptions('import batch', summary, ['customers'], Imported, {
+    body: Batch,
+    response: boundedResponsesOf(Imported),
+  });
 
   app.post('/v1/customers/import', options, async (request) => {
     const { body } = request;
@@ -116,15 +135,21 @@ export function importRoutes(app: AdminApp, deps: AdminDeps): void {
     const teams = await checkAll(body.teams, (entry) => checkTeamEntry(entry, deps), deps);
     const customers = await checkAll(body.customers, (it) => checkCustomerEntry(it, context), deps);
     const results = customers.map(({ result }) => result);
-    if (body.dryRun) return { teams: await previewTeams(teams, deps), customers: results };
+    const growth = [...teams, ...customers].reduce((sum, entry) => sum + (entry.growth ?? 0), 0);
+    if (body.dryRun) {
+      const addedBytes = (body.addedBytes ?? 0) + growth;
+      deps.recordRoom.checkImport(addedBytes);
+      const preview = { teams: await previewTeams(teams, deps), customers: results };
+      return addedBytes === 0 ? preview : { ...preview, addedBytes };
+    }
 
     const teamChanges = changesOf(teams, 'teams');
     const customerChanges = changesOf(customers, 'customers');
     // Teams come first, so that no key is served without the plan of its team.
-    const updated = [
+    const updated = await deps.recordRoom.runImport(growth, async () => [
       ...(await storeTeamChanges(request, teamChanges, deps)),
       ...(await storeChanges(request, customerChanges, deps)),
-    ];
+    ]);
     // The results already have the warnings about records, so only a failed save is reported.
     await confirmChanges(request, updated, unsaved(deps));
     const outcome = body.more ? {} : await logAndSave(deps, request.by, []);

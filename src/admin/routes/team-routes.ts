@@ -15,6 +15,7 @@ import type { AdminApp } from '../admin-server.ts';
 import { hasScope } from '../guard.ts';
 import { problems } from '../openapi-problems.ts';
 import {
+  boundedResponsesOf,
   Customer,
   changeResponsesOf,
   closed,
@@ -107,7 +108,7 @@ function addChanges(app: AdminApp, deps: AdminDeps): void {
   const putOptions = routeOptions('set team', 'Create or replace a team', ['customers'], Changed, {
     params,
     body: Fields,
-    response: { ...changeResponsesOf(Changed), ...problems(409) },
+    response: { ...boundedResponsesOf(Changed), ...problems(409) },
   });
   app.put(URL_OF_TEAM, putOptions, async (request) => {
     const fields = { label: null, plan: null, firstDay: null, ...request.body };
@@ -120,7 +121,7 @@ function addChanges(app: AdminApp, deps: AdminDeps): void {
   const patchOptions = routeOptions('update team', summary, ['customers'], Patched, {
     params,
     body: Patch,
-    response: { ...changeResponsesOf(Patched), ...problems(409) },
+    response: { ...boundedResponsesOf(Patched), ...problems(409) },
   });
   app.patch(URL_OF_TEAM, patchOptions, (request) =>
     changeTeam(request, { name: request.params.team, fields: request.body }, deps),
@@ -140,7 +141,7 @@ async function changeTeam(
 
   const [update] = await teamUpdates([change], deps);
   assert.ok(update !== undefined, 'each change has an update');
-  const updated = await storeChange(request, update, deps);
+  const updated = await storeChange(request, deps.recordRoom.bounded(update), deps);
   const { before, after } = updated;
   assert.ok(after !== null, 'an edit deletes no team');
 

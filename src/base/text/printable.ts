@@ -11,6 +11,14 @@ export function printable(text: string): string {
   return text.replace(CONTROLS, '\ufffd');
 }
 
+/**
+ * Replaces the characters that a terminal executes, including line breaks. Unlike
+ * {@link printable}, it keeps the invisible characters that names in some scripts need.
+ */
+export function withoutTerminalControls(text: string): string {
+  return text.replace(/\p{Cc}/gu, '\ufffd');
+}
+
 /** Replaces each control character by its escape in JSON, such as `\u001b`. */
 export function escapeControls(text: string): string {
   return text.replace(CONTROLS, (character) => character.split('').map(escapeCodeUnit).join(''));

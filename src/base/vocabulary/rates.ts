@@ -74,3 +74,12 @@ export function withCalendar(rate: Rate): Rate | undefined {
   if (rate.windowMs !== DAY_MS && rate.windowMs !== WEEK_MS) return undefined;
   return { ...rate, calendar: calendarUnitOf(rate.windowMs) };
 }
+
+/** The most rates of a limit, a plan or an override. Each request checks a counter for each. */
+export const MAX_RATES = 100;
+
+/** The error for a list with more than {@link MAX_RATES} rates. */
+export const TOO_MANY_RATES = {
+  message: `the list has more than ${MAX_RATES} rates`,
+  hint: 'keep only the rates that you need, such as one for bursts and one for a quota',
+} as const;

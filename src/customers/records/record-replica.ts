@@ -6,6 +6,7 @@ import type { RecordValue } from './record.ts';
 import { reconcile } from './record-basis.ts';
 import type { RecordVersion, StoredChange, StoredValue } from './record-format.ts';
 import { addToDigest, fingerprintOf, winsOver } from './record-order.ts';
+import { bytesOfRecord, grantedBytesOf } from './record-size.ts';
 
 /**
  * Records are obsolete 30 days after they have expired, and are then removed. Until then, another
@@ -30,6 +31,8 @@ export class RecordReplica {
   readonly #removalListeners: ((removed: RecordVersion) => void)[] = [];
   #highestVersion = 0;
   #digest = 0;
+  #bytes = 0;
+  #grantedBytes = 0;
 
   /** @param now returns the Unix time by which the replica judges whether a record is obsolete */
   constructor(clock: Clock, now = () => clock.now()) {
@@ -40,6 +43,16 @@ export class RecordReplica {
   /** The number of records, including deleted ones. */
   get size(): number {
     return this.#versions.size;
+  }
+
+  /** The estimated memory of all records, including deleted ones. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The part of {@link bytes} that is left without tombstones, blocks, denials and rotations. */
+  get grantedBytes(): number {
+    return this.#grantedBytes;
   }
 
   /** A hash of all IDs, versions and values. Replicas with the same records have the same one. */
@@ -196,9 +209,13 @@ export class RecordReplica {
     for (const listener of this.#removalListeners) listener(record);
   }
 
-  /** Adds a record to the digest, or subtracts it. */
+  /** Adds a record to the digest and the sizes, or subtracts it. */
   #summarize(sign: 1 | -1, record: RecordVersion): void {
     this.#digest = addToDigest(this.#digest, sign * fingerprintOf(record));
+
+    const [storedId, , value] = record;
+    this.#bytes += sign * bytesOfRecord(storedId, value);
+    this.#grantedBytes += sign * grantedBytesOf(storedId, value);
   }
 
   #isObsolete([, , value]: RecordVersion): boolean {

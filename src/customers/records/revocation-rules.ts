@@ -31,7 +31,8 @@ export function revokes(
   return isRevocation(id, after, clock) && !endsDenial;
 }
 
-function denies(value: RecordValue | null | undefined): boolean {
+/** Returns whether a value is an override that denies its key. */
+export function denies(value: RecordValue | null | undefined): boolean {
   return (value as OverrideRecord | null | undefined)?.deny === true;
 }
 

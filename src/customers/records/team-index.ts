@@ -6,25 +6,37 @@ import { teamKey } from './team-id.ts';
 /** The clients of one team by the name of their plan, which is `undefined` if they have none. */
 type Members = Map<string | undefined, Set<string>>;
 
+/** A team with one customer, for which {@link Members} would take more memory than its record. */
+interface SoleMember {
+  readonly client: string;
+  readonly plan: string | undefined;
+}
+
 /** Groups customers by team and plan. An expired customer stays until its record is removed. */
 export class TeamIndex {
-  readonly #teams = new Map<string, Members>();
+  readonly #teams = new Map<string, Members | SoleMember>();
 
   /** Adds a customer, if it has a team. */
   add(client: string, { team, plan }: Customer): void {
     if (team === undefined) return;
 
-    const members: Members = this.#teams.get(teamKey(team)) ?? new Map();
+    const key = teamKey(team);
+    const members = this.#membersAt(key);
+    if (members === undefined) {
+      this.#teams.set(key, { client, plan });
+      return;
+    }
+
     const clients = members.get(plan) ?? new Set();
     members.set(plan, clients.add(client));
-    this.#teams.set(teamKey(team), members);
+    this.#teams.set(key, members);
   }
 
   /** Removes a customer that was added with this record. */
   remove(client: string, { team, plan }: Customer): void {
     if (team === undefined) return;
 
-    const members = this.#teams.get(teamKey(team));
+    const members = this.#membersAt(teamKey(team));
     const clients = members?.get(plan);
     clients?.delete(client);
     if (clients?.size === 0) members?.delete(plan);
@@ -38,13 +50,13 @@ export class TeamIndex {
 
   /** Returns the IDs of all members of the team with this name. */
   membersOf(name: string): string[] {
-    const byPlan = this.#teams.get(teamKey(name))?.values() ?? [];
+    const byPlan = this.#membersAt(teamKey(name))?.values() ?? [];
     return [...byPlan].flatMap((clients) => [...clients]);
   }
 
   /** Returns the IDs of the members of the team with this name that name no plan of their own. */
   membersWithoutPlan(name: string): Iterable<string> {
-    return this.#teams.get(teamKey(name))?.get(undefined) ?? [];
+    return this.#membersAt(teamKey(name))?.get(undefined) ?? [];
   }
 
   /**
@@ -53,7 +65,7 @@ export class TeamIndex {
    * @param team the team as a key writes it, or its hash if it is long
    */
   anyMemberOf(team: string): string | undefined {
-    const [clients] = this.#teams.get(hashLong(team))?.values() ?? [];
+    const [clients] = this.#membersAt(hashLong(team))?.values() ?? [];
     const [client] = clients ?? [];
     return client;
   }
@@ -64,7 +76,13 @@ export class TeamIndex {
    * @param team the team as a key writes it, or its hash if it is long
    */
   plansOf(team: string, isValid: (client: string) => boolean): (string | undefined)[] {
-    const members = [...(this.#teams.get(hashLong(team)) ?? [])];
+    const members = [...(this.#membersAt(hashLong(team)) ?? [])];
     return members.filter(([, clients]) => clients.values().some(isValid)).map(([plan]) => plan);
+  }
+
+  #membersAt(key: string): Members | undefined {
+    const members = this.#teams.get(key);
+    if (members === undefined || members instanceof Map) return members;
+    return new Map([[members.plan, new Set([members.client])]]);
   }
 }

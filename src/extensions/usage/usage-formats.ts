@@ -1,5 +1,6 @@
 /** Writes a usage list as JSON or CSV, a page at a time. */
 import { csvLine } from '../../admin/csv.ts';
+import { printableJson } from '../../base/text/printable.ts';
 import type { UsageList } from './usage-list.ts';
 import type { UsageRow } from './usage-schema.ts';
 
@@ -22,7 +23,7 @@ export async function* asJson(list: UsageList): AsyncGenerator<string> {
   yield '{"usage":[';
   let separator = '';
   for await (const rows of list.pages()) {
-    yield separator + rows.map((row) => JSON.stringify(row)).join(',');
+    yield separator + rows.map((row) => printableJson(row)).join(',');
     separator = ',';
   }
 

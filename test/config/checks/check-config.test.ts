@@ -43,6 +43,7 @@ test('unusual limits that work cause no warnings', () => {
 });
 
 test('a limit is checked with the values of each override', () => {
+  const manyRates = Array.from({ length: 101 }, (_, i) => `5/${i + 1}s`).join(', ');
   const cases: Record<string, string> = {
     'key: header:k, rate: 10/1s, cost: 5, overrides: [{ key: a, rate: 3/1s }]': 'cost-too-high',
     'key: header:k, rate: 10/1s, cost: 5, algorithm: token-bucket, overrides: [{ key: a, burst: 3 }]':
@@ -56,6 +57,7 @@ test('a limit is checked with the values of each override', () => {
       'burst-with-rates',
     'key: header:k, rate: 1/1s, algorithm: token-bucket, burst: 3, overrides: [{ key: a, rate: [1/1s, 20/1m], burst: 7 }]':
       'burst-with-rates',
+    [`key: header:k, rate: 1/1s, overrides: [{ key: a, rate: [${manyRates}] }]`]: 'too-many-rates',
     'key: header:k, rate: 1/1s, overrides: [{ key: a, max: 3 }]': 'other-algorithm',
     'key: header:k, rate: 1/1s, overrides: [{ key: "a*b", rate: 2/1s }, { key: "a**b", rate: 3/1s }]':
       'hidden-override',

@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import type { ValidateFunction } from 'ajv/dist/2020.js';
 import { Ajv2020 } from 'ajv/dist/2020.js';
 import { adminRules } from '../../../src/admin/access.ts';
+import { RecordRoom } from '../../../src/admin/record-room.ts';
 import type { LimitSummary } from '../../../src/admin/schemas.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { ErrorLog, silentLogger } from '../../../src/base/logger.ts';
@@ -106,6 +107,7 @@ export function adminStandIns({
   ...changes
 }: Omit<AdminOptions, 'host'> = {}): Omit<AllAdminDeps, 'history'> {
   const metrics = new Metrics({ version: '1.2.3' });
+  const { records = new Records(systemClock) } = changes;
   const named = new Map(
     Object.entries(tokens).map(([name, token]) => [name, { name, token, may: undefined }]),
   );
@@ -125,7 +127,13 @@ export function adminStandIns({
     },
     keys: () => Object.assign(new KeyAdmin(new Map()), WITHOUT_COUNTERS, keys),
     redisNodeOf: () => undefined,
-    records: new Records(systemClock),
+    records,
+    recordRoom: new RecordRoom(
+      records.replica,
+      Number.POSITIVE_INFINITY,
+      systemClock,
+      silentLogger,
+    ),
     recordId: (limit, key) =>
       limit === LIMIT_SUMMARY.name ? { kind: 'override', limit, key } : undefined,
     config: () => CONFIG,
@@ -210,9 +218,12 @@ const UNROUTED = new Set([404, 405]);
 
 function mustBeDocumented(document: OpenApi, method: string, target: string, reply: Reply): void {
   const [path = ''] = target.split('?', 1);
-  const template = Object.keys(document.paths).find((t) =>
-    new RegExp(`^${t.replace(/\{\w+\}/g, '[^/]+')}$`).test(path),
-  );
+  const template =
+    path in document.paths
+      ? path
+      : Object.keys(document.paths).find((t) =>
+          new RegExp(`^${t.replace(/\{\w+\}/g, '[^/]+')}$`).test(path),
+        );
   const operation =
     template === undefined ? undefined : document.paths[template]?.[method.toLowerCase()];
   if (operation === undefined) {
