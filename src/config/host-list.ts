@@ -18,10 +18,11 @@ export interface HostList {
   readonly errors: readonly HostListError[];
 }
 
+/** Invalid lines count, too, so that a file that is something else causes little work. */
 const MAX_HOSTS = 16_384;
 /** A host name has at most 253 characters. */
 const MAX_CHARACTERS = 300;
-const BYTE_ORDER_MARK = /^\uFEFF/;
+const LINE = /[^\r\n]*(?:\r\n?|\n)?/g;
 const HINT = 'use one host:port per line, for example 10.1.2.3:7946 or [2001:db8::1]:7946';
 
 /**
@@ -31,13 +32,14 @@ const HINT = 'use one host:port per line, for example 10.1.2.3:7946 or [2001:db8
 export function parseHostList(text: string): HostList {
   const addresses = new Set<string>();
   const errors: HostListError[] = [];
-  const lines = text.replace(BYTE_ORDER_MARK, '').split(/\r\n|\r|\n/);
-  for (const [i, line] of lines.entries()) {
-    const hostPort = line.replace(/#.*/s, '').trim();
+  let line = 0;
+  for (const [written] of text.matchAll(LINE)) {
+    line += 1;
+    const hostPort = written.replace(/#.*/s, '').trim();
     if (hostPort === '') continue;
-    if (addresses.size >= MAX_HOSTS) {
+    if (addresses.size + errors.length >= MAX_HOSTS) {
       const hint = 'this line and all following lines are ignored';
-      errors.push({ line: i + 1, message: `more than ${MAX_HOSTS} hosts`, hint });
+      errors.push({ line, message: `more than ${MAX_HOSTS} hosts`, hint });
       break;
     }
 
@@ -48,7 +50,7 @@ export function parseHostList(text: string): HostList {
     } else {
       const message = 'error' in reading ? reading.error.message : 'port 0 is not a valid port';
       // Control characters are replaced, because the message may be shown in a terminal.
-      errors.push({ line: i + 1, message: message.replaceAll(/[^\x20-\x7e]/g, '?'), hint: HINT });
+      errors.push({ line, message: message.replaceAll(/[^\x20-\x7e]/g, '?'), hint: HINT });
     }
   }
   return { addresses: [...addresses], errors };

@@ -16,7 +16,7 @@ import { eventually } from '../support/time/eventually.ts';
 interface Watched {
   readonly directory: string;
   readonly file: string;
-  readonly seen: string[];
+  readonly seen: (string | undefined)[];
   readonly watcher: FileWatcher;
   readonly warnings: string[];
   /** Waits until `seen` has this number of entries. */
@@ -35,7 +35,7 @@ async function watched(
   const file = join(directory, 'sluice.yaml');
   if (prepare === undefined) writeFileSync(file, 'one');
   else prepare(directory);
-  const seen: string[] = [];
+  const seen: (string | undefined)[] = [];
   const warnings: string[] = [];
   const logger = {
     ...silentLogger,

@@ -75,3 +75,7 @@ it('accepts at most 16,384 hosts', () => {
     },
   ]);
 });
+
+it('stops reading a file that is something else, such as a log', () => {
+  assert.equal(parseHostList('no host\n'.repeat(20_000)).errors.length, 16_385);
+});

@@ -137,7 +137,7 @@ export class AddressFiles {
   watch(clock: Clock, logger: Logger, errors: ErrorLog, onReloaded?: () => void): void {
     this.#warnOfIgnoredBlocks(logger);
     this.#watchers = Array.from(this.#files, ([path, file]) => {
-      const onChange = async (version: string): Promise<void> => {
+      const onChange = async (version: string | undefined): Promise<void> => {
         // If the file changes again in the meantime, the watcher calls this function again.
         const isCurrent = (): boolean => existsSync(path) && describeFile(path) === version;
         await sleep(clock, SETTLE_MS);

@@ -1,10 +1,9 @@
 /** Holds the files of the setting `geoip` in memory, and reloads each of them when it changes. */
-import { readFileSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
 import type { Clock } from '../clock.ts';
 import { reasonOf, SluiceError } from '../errors.ts';
 import { describeFile, FileWatcher } from '../file-watcher.ts';
 import type { ErrorLog, Logger } from '../logger.ts';
+import { readBytes, readBytesSync } from '../text/text-file.ts';
 import type { GeoIpField } from './geoip-database.ts';
 import { GeoIpDatabase } from './geoip-database.ts';
 
@@ -15,6 +14,9 @@ interface LoadedFile {
   readonly version: string;
   database: GeoIpDatabase;
 }
+
+/** Databases of cities have over 100 MB. A file is kept outside the heap. */
+export const MAX_GEOIP_BYTES = 1024 * 1024 * 1024;
 
 /** A large file that is overwritten in place is incomplete for a moment. */
 const DEBOUNCE_MS = 500;
@@ -33,7 +35,8 @@ export class GeoIp {
     const files = paths.map((path) => {
       try {
         const version = describeFile(path);
-        return { path, version, database: new GeoIpDatabase(readFileSync(path)) };
+        const bytes = readBytesSync(path, MAX_GEOIP_BYTES);
+        return { path, version, database: new GeoIpDatabase(bytes) };
       } catch (error) {
         throw unusable(path, error);
       }
@@ -99,7 +102,8 @@ export class GeoIp {
 async function load(path: string): Promise<LoadedFile> {
   try {
     const version = describeFile(path);
-    return { path, version, database: new GeoIpDatabase(await readFile(path)) };
+    const bytes = await readBytes(path, MAX_GEOIP_BYTES);
+    return { path, version, database: new GeoIpDatabase(bytes) };
   } catch (error) {
     throw unusable(path, error);
   }

@@ -1,7 +1,9 @@
 /** Checks the files of `geoip`, and that they have what keys and conditions read. */
-import { readFileSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
+import { MAX_GEOIP_BYTES } from '../../base/network/geoip.ts';
 import type { GeoIpField } from '../../base/network/geoip-database.ts';
 import { GeoIpDatabase } from '../../base/network/geoip-database.ts';
+import { readBytesSync } from '../../base/text/text-file.ts';
 import { unreadableReason } from '../pem-files.ts';
 import { sourceUsesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -55,7 +57,9 @@ function readDatabase(
   try {
     // Reading a pipe or a device might never end.
     const absolute = pem.resolve(file);
-    if (statSync(absolute).isFile()) return new GeoIpDatabase(readFileSync(absolute));
+    if (statSync(absolute).isFile()) {
+      return new GeoIpDatabase(readBytesSync(absolute, MAX_GEOIP_BYTES));
+    }
   } catch (error) {
     reason = unreadableReason(error);
   }

@@ -1,8 +1,9 @@
 /** Discovers peers through a file that lists their addresses. */
 
 import type { Clock } from '../../../base/clock.ts';
-import { FileWatcher } from '../../../base/file-watcher.ts';
+import { FileWatcher, MAX_WATCHED_BYTES } from '../../../base/file-watcher.ts';
 import type { ErrorLog, Logger } from '../../../base/logger.ts';
+import { formatSize } from '../../../base/units.ts';
 import { parseHostList } from '../../../config/host-list.ts';
 import type { Discovery } from './discovery.ts';
 
@@ -19,6 +20,8 @@ export interface FileDiscoveryOptions {
 /** The most invalid lines of one file that are logged. Further invalid lines are only counted. */
 const MAX_ERRORS = 10;
 
+const TOO_LARGE = `it is larger than ${formatSize(MAX_WATCHED_BYTES)}`;
+
 /**
  * Reads addresses from a file (see {@link parseHostList}) and watches it for changes, including
  * files replaced by renaming and Kubernetes ConfigMaps. Invalid lines are logged and ignored. While
@@ -29,13 +32,14 @@ export class FileDiscovery implements Discovery {
   readonly #options: FileDiscoveryOptions;
   #watcher: FileWatcher | undefined;
   #lastReported: string | undefined;
+  #isTooLarge = false;
 
   constructor(options: FileDiscoveryOptions) {
     this.#options = options;
   }
 
   get failure(): string | undefined {
-    return this.#watcher?.failure;
+    return this.#watcher?.failure ?? (this.#isTooLarge ? TOO_LARGE : undefined);
   }
 
   async start(found: (addresses: readonly string[]) => void): Promise<void> {
@@ -57,8 +61,14 @@ export class FileDiscovery implements Discovery {
     await this.#watcher?.close();
   }
 
-  #read(text: string, found: (addresses: readonly string[]) => void): void {
+  #read(text: string | undefined, found: (addresses: readonly string[]) => void): void {
     const { file, logger } = this.#options;
+    this.#isTooLarge = text === undefined;
+    if (text === undefined) {
+      logger.warn({}, `${file} cannot be read: ${TOO_LARGE} (the known hosts stay)`);
+      return;
+    }
+
     const { addresses, errors } = parseHostList(text);
     for (const { line, message, hint } of errors.slice(0, MAX_ERRORS)) {
       logger.warn({}, `${file}:${line}: ${message} (${hint})`);

@@ -1,11 +1,12 @@
 /** Determines the address that this instance announces to its peers. */
 import { createSocket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
-import { readFile } from 'node:fs/promises';
 import { isIPv6 } from 'node:net';
 import type { Clock } from '../../../base/clock.ts';
 import { withDeadline } from '../../../base/clock.ts';
+import { MAX_WATCHED_BYTES } from '../../../base/file-watcher.ts';
 import { machineAddresses } from '../../../base/network/interfaces.ts';
+import { readBytes } from '../../../base/text/text-file.ts';
 import { isLoopback } from '../../../config/addresses.ts';
 import type { Address, PeersConfig } from '../../../config/config.ts';
 import { parseHostList } from '../../../config/host-list.ts';
@@ -79,7 +80,9 @@ async function addressesIn({
     }));
   }
   if (file === undefined) return hosts;
-  return parseHostList(await readFile(file, 'utf8')).addresses.flatMap(
+
+  const bytes = await readBytes(file, MAX_WATCHED_BYTES);
+  return parseHostList(bytes.toString()).addresses.flatMap(
     (address) => parseHostPort(address) ?? [],
   );
 }

@@ -1,5 +1,13 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, renameSync, rmSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
+import {
+  mkdirSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  truncateSync,
+  unlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
@@ -150,4 +158,15 @@ it('an empty list is valid', async (t) => {
   assert.deepEqual(lists, [[]]);
   writeFileSync(file, 'a:1\n');
   await untilLists(lists, 2);
+});
+
+it('the hosts stay while the file is too large, and it is read again when it shrinks', async (t) => {
+  const { file, lists, warnings } = await discovered(t, write('a:1\n'), never);
+  truncateSync(file, 9 * 1024 * 1024);
+  await eventually('a warning', () => warnings.some((line) => line.includes('larger than 8MiB')));
+
+  writeFileSync(`${file}.new`, 'b:2\n');
+  renameSync(`${file}.new`, file);
+  await untilLists(lists, 2);
+  assert.deepEqual(lists, [['a:1'], ['b:2']]);
 });
