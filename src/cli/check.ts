@@ -1,8 +1,9 @@
 /** `sluice check`: validates a configuration file without running it. */
-import { isMap, parseDocument } from 'yaml';
+import { isMap } from 'yaml';
 import { waits } from '../config/checks/check-waiting.ts';
-import { formatConfigError, formatWarning } from '../config/config-errors.ts';
+import { ConfigErrorList, formatConfigError, formatWarning } from '../config/config-errors.ts';
 import type { Env } from '../config/reading/env-references.ts';
+import { yamlSource } from '../config/reading/yaml-source.ts';
 import { fileSettings } from '../config/schema/file.ts';
 import { loadFromFile } from '../runtime/config-source.ts';
 import { requireConfigFile } from './find-config-file.ts';
@@ -86,12 +87,13 @@ export function checkFile(
  * such as `routes` makes it a configuration, whose errors must not be hidden.
  */
 function isChartValues(text: string): boolean {
-  // The search for duplicate keys takes quadratic time.
-  const document = parseDocument(text, { uniqueKeys: false });
+  const { root } = yamlSource(text, {}, new ConfigErrorList(''));
+  if (!isMap(root)) return false;
+
   const hasSetting = Object.keys(fileSettings.settings).some(
-    (key) => document.has(key) && !KEYS_SHARED_WITH_CHART.includes(key),
+    (key) => root.has(key) && !KEYS_SHARED_WITH_CHART.includes(key),
   );
-  return !hasSetting && (isMap(document.get('config')) || document.has('replicaCount'));
+  return !hasSetting && (isMap(root.get('config')) || root.has('replicaCount'));
 }
 
 function chartValuesError(file: string): string {

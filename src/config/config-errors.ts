@@ -53,18 +53,31 @@ function printable(text: string): string {
   );
 }
 
+/** A file with more errors is something else, such as a log, and its report would be huge. */
+const MAX_ERRORS = 1_000;
+
+const TOO_MANY_ERRORS: ErrorDescription = {
+  code: 'too-many-errors',
+  message: `only the first ${MAX_ERRORS} problems are listed`,
+};
+
 /** Collects the errors of a configuration, and converts their offsets to lines and columns. */
 export class ConfigErrorList {
   readonly #file: string;
+  readonly #text: string;
   readonly #maxOffset: number;
+  /** The starts of the lines up to the highest offset that was looked up. */
   readonly #lineStarts: number[] = [0];
+  /** The offset of the first line break that `#lineStarts` does not cover yet, or -1. */
+  #nextLineBreak: number;
   readonly #errors = new Map<string, { readonly offset: number; readonly error: ConfigError }>();
 
   /** Settings from an object have no `text`. Their offsets only determine the order of errors. */
   constructor(file: string, text?: string) {
     this.#file = file;
     this.#maxOffset = text?.length ?? Number.POSITIVE_INFINITY;
-    for (const { index } of text?.matchAll(/\n/g) ?? []) this.#lineStarts.push(index + 1);
+    this.#text = text ?? '';
+    this.#nextLineBreak = this.#text.indexOf('\n');
   }
 
   /** Whether no error has been added. */
@@ -79,16 +92,17 @@ export class ConfigErrorList {
   add(offset: number, path: string, description: ErrorDescription): void {
     const at = Math.min(Math.max(0, offset), this.#maxOffset);
     const id = `${at} ${description.code} ${description.message}`;
-    if (this.#errors.has(id)) return;
+    if (this.#errors.has(id) || this.#errors.size > MAX_ERRORS) return;
 
+    const { code, message, hint } = this.#errors.size < MAX_ERRORS ? description : TOO_MANY_ERRORS;
     const { line, column } = this.position(at);
     const error = {
-      code: description.code,
+      code,
       file: this.#file,
       line,
       column,
-      message: printable(description.message),
-      hint: description.hint && printable(description.hint),
+      message: printable(message),
+      hint: hint && printable(hint),
       path,
     };
     this.#errors.set(id, { offset: at, error });
@@ -96,6 +110,11 @@ export class ConfigErrorList {
 
   /** Finds the line and the column of an offset by binary search. They count from 1. */
   position(offset: number): { readonly line: number; readonly column: number } {
+    while (this.#nextLineBreak >= 0 && this.#nextLineBreak < offset) {
+      this.#lineStarts.push(this.#nextLineBreak + 1);
+      this.#nextLineBreak = this.#text.indexOf('\n', this.#nextLineBreak + 1);
+    }
+
     let low = 0;
     let high = this.#lineStarts.length - 1;
     while (low < high) {

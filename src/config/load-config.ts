@@ -3,15 +3,13 @@
  * their positions.
  */
 
-import { isUtf8 } from 'node:buffer';
-import { readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { formatSize } from '../base/units.ts';
+import { decodeUtf8, FileContentError, readBytesSync } from '../base/text/text-file.ts';
 import { buildConfig } from './build-config.ts';
 import { checkSemantics } from './checks/check-config.ts';
 import type { Address, Config } from './config.ts';
 import { deepFreeze } from './config.ts';
-import type { ConfigError, ErrorDescription } from './config-errors.ts';
+import type { ConfigError } from './config-errors.ts';
 import { ConfigErrorList } from './config-errors.ts';
 import type { DataDefaults } from './data-defaults.ts';
 import { hasAddressFromEnv } from './data-defaults.ts';
@@ -35,7 +33,7 @@ export type LoadResult =
   | { readonly config: Config; readonly warnings: readonly ConfigError[] }
   | { readonly errors: readonly ConfigError[]; readonly adminListen?: Address | undefined };
 
-/** Enough for about 100,000 overrides. */
+/** Bounds comments and long values. A file with many settings reaches `MAX_TOKENS` earlier. */
 export const MAX_CONFIG_BYTES = 8 * 1024 * 1024;
 
 /** Addresses from the flags `--listen` and `--admin`, which replace those of a file. */
@@ -54,6 +52,8 @@ export interface LoadOptions extends ListenerFlags {
   readonly extensions?: readonly ConfigExtension[];
   /** Without it, nothing is saved unless `data` is set. */
   readonly dataDefaults?: DataDefaults | undefined;
+  /** Changes the parsed settings before they are read. The library uses only a part of a file. */
+  readonly adapt?: (source: SettingsSource, errors: ConfigErrorList) => SettingsSource;
 }
 
 interface ObjectOptions extends Pick<LoadOptions, 'extensions' | 'dataDefaults'> {
@@ -69,7 +69,7 @@ interface Findings {
   readonly warnings: ConfigErrorList;
 }
 
-/** Includes the text of the file, for `FileWatcher`. */
+/** Includes the text of the file as `FileWatcher` reads it, with its byte order mark. */
 type FileLoadResult = LoadResult & { readonly text: string | undefined };
 
 /**
@@ -77,41 +77,22 @@ type FileLoadResult = LoadResult & { readonly text: string | undefined };
  * Synchronous.
  */
 export function loadConfigFile(file: string, env: Env, options: LoadOptions = {}): FileLoadResult {
-  // Line 0 and column 0 mean that the error has no position.
-  const failAt = (line: number, error: ErrorDescription): FileLoadResult => ({
-    errors: [{ file, line, column: line === 0 ? 0 : 1, path: '', hint: undefined, ...error }],
-    text: undefined,
-  });
   let bytes: Buffer;
+  let yaml: string;
   try {
-    bytes = readFileSync(file);
+    bytes = readBytesSync(file, MAX_CONFIG_BYTES);
+    yaml = decodeUtf8(bytes);
   } catch (error) {
-    return failAt(0, { code: 'unreadable', message: `cannot be read: ${unreadableReason(error)}` });
+    return { errors: [unreadableFile(file, error)], text: undefined };
   }
-  if (bytes.length > MAX_CONFIG_BYTES) return failAt(1, TOO_LARGE);
-  if (!isUtf8(bytes)) {
-    return failAt(firstLineNotUtf8(bytes), {
-      code: 'not-utf8',
-      message: 'this line is not UTF-8',
-      hint: 'save the file as UTF-8',
-    });
-  }
-  const text = bytes.toString('utf8');
-  return { ...loadConfig(text, file, env, options), text };
+  return { ...loadConfig(yaml, file, env, options), text: bytes.toString() };
 }
 
-const TOO_LARGE = {
-  code: 'too-large',
-  message: `the file is larger than ${formatSize(MAX_CONFIG_BYTES)}`,
-} as const;
-
-function firstLineNotUtf8(bytes: Buffer): number {
-  let start = 0;
-  for (let line = 1; ; line++) {
-    const end = bytes.indexOf('\n', start);
-    if (end < 0 || !isUtf8(bytes.subarray(start, end))) return line;
-    start = end + 1;
-  }
+function unreadableFile(file: string, error: unknown): ConfigError {
+  const code = error instanceof FileContentError ? error.code : 'unreadable';
+  const message = `cannot be read: ${unreadableReason(error)}`;
+  // Line 0 and column 0 mean that the error has no position.
+  return { code, file, line: 0, column: 0, path: '', message, hint: undefined };
 }
 
 /**
@@ -125,15 +106,10 @@ export function loadConfig(
   env: Env,
   options: LoadOptions = {},
 ): LoadResult {
-  const plain = text.startsWith('\uFEFF') ? text.slice(1) : text;
-  const errors = new ConfigErrorList(fileName, plain);
-  if (plain.length > MAX_CONFIG_BYTES) {
-    errors.add(0, '', TOO_LARGE);
-    return { errors: errors.sorted() };
-  }
-
-  const source = yamlSource(plain, env, errors);
-  const warnings = new ConfigErrorList(fileName, plain);
+  const errors = new ConfigErrorList(fileName, text);
+  const warnings = new ConfigErrorList(fileName, text);
+  const parsed = yamlSource(text, env, errors);
+  const source = errors.empty && options.adapt ? options.adapt(parsed, errors) : parsed;
   return loadSource(source, { fileName, errors, warnings }, options);
 }
 

@@ -38,7 +38,7 @@ export function loadFromFile(
     admin,
     isReload,
     closedListeners,
-  }: Omit<LoadOptions, 'extensions' | 'dataDefaults'> = {},
+  }: Omit<LoadOptions, 'extensions' | 'dataDefaults' | 'adapt'> = {},
 ): ReturnType<typeof loadConfigFile> {
   const options = { listen, admin, isReload, closedListeners, extensions: EXTENSIONS };
   return loadConfigFile(file, env, { ...options, dataDefaults: dataDefaultsOf(env, file) });

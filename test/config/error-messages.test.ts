@@ -13,12 +13,13 @@ import {
 const fixtures = invalidFixtures();
 const warnings = warningFixtures();
 /**
- * These need files that do not belong into the repository. load-config.test.ts, tls.test.ts and
- * geoip.system-test.ts test them.
+ * These need files that do not belong into the repository. load-config.test.ts, tls.test.ts,
+ * size-limits.test.ts and geoip.system-test.ts test them.
  */
 const WITHOUT_FIXTURE = [
   'unreadable',
   'too-large',
+  'too-many-errors',
   'listener-tls',
   'expired-certificate',
   'mixed-key-types',
@@ -33,7 +34,9 @@ const CODE =
 
 for (const { name, file, text } of fixtures) {
   test(`test/config/invalid/${name}.yaml is reported as expected in its first lines`, () => {
-    const expected = [...text.matchAll(EXPECT)].map((match) => `${file}:${match[1]}`);
+    const expected = [...text.matchAll(EXPECT)].map(([, error = '']) =>
+      /^\d/.test(error) ? `${file}:${error}` : `${file}: ${error}`,
+    );
     assert.ok(expected.length > 0, 'a fixture starts with # expect: line:column: message (hint)');
     const result = loadFromFile(file, FIXTURE_ENV);
     assert.ok('errors' in result, 'loaded without an error');

@@ -1,6 +1,6 @@
 /** Tests the defaults, the normalized values and the errors of loaded configurations. */
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
@@ -230,11 +230,22 @@ routes:
 });
 
 test('a file may start with a byte order mark and have CRLF line endings', () => {
-  configOf(`\uFEFF${SMALL.replaceAll('\n', '\r\n')}`);
-  assert.deepEqual(
-    placesOf(`\uFEFFheaders: drft\r\n${SMALL.replaceAll('\n', '\r\n')}    cost: 0\r\n`),
-    ['1:10', '12:11'],
-  );
+  const file = join(temporaryFolder('config'), 'sluice.yaml');
+  const placesIn = (text: string): string[] => {
+    writeFileSync(file, `\uFEFF${text.replaceAll('\n', '\r\n')}`);
+    const result = loadConfigFile(file, {});
+    // A watcher compares this text with the file.
+    assert.equal(result.text, readFileSync(file, 'utf8'));
+    return 'errors' in result ? result.errors.map(({ line, column }) => `${line}:${column}`) : [];
+  };
+
+  assert.deepEqual(placesIn(SMALL), []);
+  assert.deepEqual(placesIn(`headers: drft\n${SMALL}    cost: 0\n`), ['1:10', '12:11']);
+});
+
+test('empty documents around the configuration are ignored, but a second one is an error', () => {
+  configOf(`---\n# From a template\n---\n${SMALL}---\n`);
+  assert.deepEqual(placesOf(`${SMALL}---\n---\nheaders: none\n`), ['12:1']);
 });
 
 test('names such as constructor are valid', () => {
@@ -258,8 +269,9 @@ test('a missing file, a directory and a file that is too large are errors, not e
   assert.deepEqual(errorsIn(directory), ['D: cannot be read: it is a directory']);
   writeFileSync(join(directory, 'big.yaml'), `${SMALL}#${'x'.repeat(MAX_CONFIG_BYTES)}\n`);
   assert.deepEqual(errorsIn(join(directory, 'big.yaml')), [
-    'D/big.yaml:1:1: the file is larger than 8MiB',
+    'D/big.yaml: cannot be read: it is larger than 8MiB',
   ]);
+  assert.deepEqual(errorsIn('/dev/zero'), ['/dev/zero: cannot be read: it is larger than 8MiB']);
 });
 
 test('a message stays on one line and has no escape sequences', () => {

@@ -101,7 +101,7 @@ function check(text: string): void {
   const result = loadConfig(text, 'f.yaml', FIXTURE_ENV);
   if ('config' in result) return;
   assert.ok(result.errors.length > 0);
-  const lines = text.replace(/^\uFEFF/, '').split('\n');
+  const lines = text.split('\n');
   let before = 0;
   for (const error of result.errors) {
     const message = formatConfigError(error);

@@ -5,8 +5,18 @@ import type { ErrorDescription } from '../config-errors.ts';
 import type { SettingsSource } from './settings-source.ts';
 import { offsetOf } from './settings-source.ts';
 
-/** Maximum number of values that aliases expand to. It protects against alias bombs. */
-const MAX_EXPANDED = 100_000;
+/**
+ * The most keys and values that are read from a source with aliases, counted each time that an
+ * alias or a merge key repeats them. It protects against alias bombs. A file cannot reach this
+ * number without repetitions, because of its limit on tokens.
+ */
+const MAX_EXPANDED = 400_000;
+/** A long string counts as several values, because each use of it is checked and may be copied. */
+const CHARACTERS_PER_VALUE = 100;
+/** A map that is read again counts as several values, because it is filled up with defaults. */
+const VALUES_PER_REPEATED_MAP = 10;
+/** The longest chain of maps of which each merges the next. A chain is followed by recursion. */
+const MAX_MERGE_DEPTH = 500;
 /** Messages quote at most this many characters of a key. */
 const MAX_QUOTED_KEY = 60;
 
@@ -35,6 +45,8 @@ export class YamlMaps {
   readonly #report: Report;
   /** The targets of the aliases that are currently being read. */
   readonly #activeTargets = new Set<Node>();
+  readonly #countedMaps = new Set<Node>();
+  #mergeDepth = 0;
   #expandedCount = 0;
   #hasReportedBomb = false;
 
@@ -48,9 +60,7 @@ export class YamlMaps {
    * reporting an error.
    */
   resolve<T>(node: Node, path: string, read: (node: Node) => T): T | undefined {
-    const isWithinAlias = this.#activeTargets.size > 0;
-    if (isWithinAlias && !this.#countExpansion(node, path)) return undefined;
-    if (!isAlias(node)) return read(node);
+    if (!isAlias(node)) return this.#count(node, path) ? read(node) : undefined;
 
     const target = this.#source.aliases.get(node);
     if (target === undefined) {
@@ -76,6 +86,7 @@ export class YamlMaps {
     const entries = new Map<string, MapEntry>();
     const mergedNodes: Node[] = [];
     for (const { key, value } of map.items) {
+      if (!this.#count(isNode(key) ? key : map, path)) break;
       if (isMergeKey(key) && isNode(value)) {
         mergedNodes.push(value);
         continue;
@@ -96,17 +107,20 @@ export class YamlMaps {
     return entries;
   }
 
-  /** Counts a value that an alias expands to, and returns whether it may still be read. */
-  #countExpansion(node: Node, path: string): boolean {
-    this.#expandedCount += 1;
-    if (this.#expandedCount < MAX_EXPANDED) return true;
+  /** Counts a key or a value, and returns whether it may still be read. */
+  #count(node: Node, path: string): boolean {
+    if (this.#source.aliases.size === 0) return true;
+
+    this.#expandedCount += this.#countedMaps.has(node) ? VALUES_PER_REPEATED_MAP : weightOf(node);
+    if (isMap(node)) this.#countedMaps.add(node);
+    if (this.#expandedCount <= MAX_EXPANDED) return true;
 
     if (!this.#hasReportedBomb) {
       this.#hasReportedBomb = true;
       this.#report(offsetOf(node), path, {
         code: 'alias-bomb',
         message: 'aliases expand to too many values',
-        hint: `the maximum is ${MAX_EXPANDED} values`,
+        hint: 'repeat less, or set overrides and customers with the admin API',
       });
     }
     return false;
@@ -114,6 +128,16 @@ export class YamlMaps {
 
   /** Adds the entries of a map, or of a list of maps, whose keys are not in `into` yet. */
   #merge(written: Node, into: Map<string, MapEntry>, path: string): void {
+    if (this.#mergeDepth === MAX_MERGE_DEPTH) {
+      this.#report(offsetOf(written), path, {
+        code: 'too-deep',
+        message: `merge keys are nested more than ${MAX_MERGE_DEPTH} levels deep`,
+        hint: 'merge the first map of the chain directly',
+      });
+      return;
+    }
+
+    this.#mergeDepth += 1;
     this.resolve(written, path, (node) => {
       if (isSeq(node)) {
         for (const item of node.items.filter(isNode)) this.#merge(item, into, path);
@@ -128,13 +152,17 @@ export class YamlMaps {
         return;
       }
 
-      const entries = this.entries(node, path);
-      this.#expandedCount += entries.size;
-      for (const [key, entry] of entries) {
+      for (const [key, entry] of this.entries(node, path)) {
         if (!into.has(key)) into.set(key, entry);
       }
     });
+    this.#mergeDepth -= 1;
   }
+}
+
+function weightOf(node: Node): number {
+  const length = isScalar(node) ? (node.source?.length ?? 0) : 0;
+  return 1 + Math.floor(length / CHARACTERS_PER_VALUE);
 }
 
 /** In quotes, `<<` is an ordinary key. */

@@ -1,12 +1,13 @@
 /** Parses the YAML of a configuration file, and explains its syntax errors. */
 import type { Alias, Document, Node, YAMLError } from 'yaml';
-import { isAlias, isCollection, isScalar, parseAllDocuments, visit } from 'yaml';
+import { Composer, isAlias, isCollection, isScalar, Parser, visit } from 'yaml';
 import type { ConfigErrorList, ErrorDescription } from '../config-errors.ts';
 import type { Env } from './env-references.ts';
 import { EnvMask } from './env-references.ts';
 import type { SettingsSource } from './settings-source.ts';
 import { MAX_DEPTH, offsetOf, TOO_DEEP } from './settings-source.ts';
 import { BAD_ALIAS } from './yaml-maps.ts';
+import { findTokenPastLimit, MAX_TOKENS } from './yaml-size.ts';
 
 /**
  * Messages for the error codes of the parser. Its own messages quote the text, which may contain
@@ -64,6 +65,12 @@ const UNQUOTED_PLACEHOLDER: ErrorDescription = {
   hint: 'put the value in quotes, as in "/users/{id}"',
 };
 
+const TOO_MANY_TOKENS: ErrorDescription = {
+  code: 'too-large',
+  message: `the file is too large from here on, because it has more than ${MAX_TOKENS} YAML tokens`,
+  hint: 'set overrides and customers with the admin API, and list IP addresses in { file: PATH }',
+};
+
 const NOT_YAML: ErrorDescription = { code: 'syntax', message: 'this is not YAML' };
 
 /**
@@ -83,6 +90,12 @@ export function yamlSource(text: string, env: Env, errors: ConfigErrorList): Set
 
 /** Returns the content of the only document, or undefined if nothing of it can be read. */
 function parseRoot(text: string, errors: ConfigErrorList): Node | undefined {
+  const tooLargeAt = findTokenPastLimit(text);
+  if (tooLargeAt !== undefined) {
+    errors.add(tooLargeAt, '', TOO_MANY_TOKENS);
+    return undefined;
+  }
+
   const documents = parseDocuments(text);
   if (documents === undefined) {
     errors.add(0, '', NOT_YAML);
@@ -113,7 +126,7 @@ function parseRoot(text: string, errors: ConfigErrorList): Node | undefined {
     return undefined;
   }
 
-  if (root === undefined || (isScalar(root) && root.value === null)) {
+  if (root === undefined) {
     errors.add(0, '', {
       code: 'empty',
       message: 'the configuration is empty',
@@ -124,19 +137,35 @@ function parseRoot(text: string, errors: ConfigErrorList): Node | undefined {
   return root;
 }
 
-/** Returns undefined if the parser gives up. */
+/**
+ * Returns the first two documents that are not empty, or undefined if the parser gives up.
+ * Templates often leave an empty document behind, such as a final `---`.
+ */
 function parseDocuments(text: string): readonly Document.Parsed[] | undefined {
+  // `YamlMaps` finds duplicate keys, with better messages.
+  const composer = new Composer({ uniqueKeys: false, version: '1.2', strict: true });
+  const documents: Document.Parsed[] = [];
+
+  // The parser can create an error for each token, and a stack trace triples its memory.
+  // `Reflect.set` does not throw if an application has frozen the built-in objects.
+  const { stackTraceLimit } = Error;
+  Reflect.set(Error, 'stackTraceLimit', 0);
   try {
-    return parseAllDocuments(text, {
-      prettyErrors: false,
-      // `YamlMaps` finds duplicate keys, with better messages.
-      uniqueKeys: false,
-      version: '1.2',
-      strict: true,
-    });
+    for (const document of composer.compose(new Parser().parse(text))) {
+      if (!isEmpty(document)) documents.push(document);
+      if (documents.length === 2) break;
+    }
+    return documents;
   } catch {
     return undefined;
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
   }
+}
+
+function isEmpty({ contents, errors, warnings }: Document.Parsed): boolean {
+  const hasContent = contents !== null && !(isScalar(contents) && contents.value === null);
+  return !hasContent && errors.length === 0 && warnings.length === 0;
 }
 
 /** Returns the offset of the `---` that starts a document, or else the end of the text. */

@@ -1,4 +1,4 @@
-# expect: 5:49: aliases expand to too many values (the maximum is 100000 values)
+# expect: 4:12: aliases expand to too many values (repeat less, or set overrides and customers with the admin API)
 server:
   <<:
     - &a { headersTimeout: 1s }

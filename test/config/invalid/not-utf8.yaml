@@ -1,4 +1,4 @@
-# expect: 2:1: this line is not UTF-8 (save the file as UTF-8)
+# expect: cannot be read: it is not UTF-8 (save it as UTF-8)
 # A comment in Latin-1: café
 upstreams:
   api:
