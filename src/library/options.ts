@@ -4,9 +4,7 @@
  */
 
 import cluster from 'node:cluster';
-import { readFileSync } from 'node:fs';
 import { inspect } from 'node:util';
-import { isNode, LineCounter, parse, parseDocument, visit } from 'yaml';
 import { systemClock } from '../base/clock.ts';
 import type { Logger } from '../base/logger.ts';
 import { ErrorLog } from '../base/logger.ts';
@@ -16,10 +14,10 @@ import type { ConfigError } from '../config/config-errors.ts';
 import { withHint } from '../config/config-errors.ts';
 import { validateConfig } from '../config/load-config.ts';
 import type { Env } from '../config/reading/env-references.ts';
-import { EnvMask } from '../config/reading/env-references.ts';
-import { offsetOf } from '../config/reading/settings-source.ts';
 import { DEFAULT_ABANDON_TIMEOUT_MS } from '../config/schema/upstreams.ts';
 import { checkedAbandonTimeout } from './call-options.ts';
+import { readConfigFile } from './config-file.ts';
+import { REDIS_DEFAULTS, routeWithLimits } from './implied-settings.ts';
 import { accessOfClient, withClient } from './redis-client.ts';
 import type { LimiterOptions, LimitOptions } from './types/index.d.ts';
 
@@ -45,26 +43,6 @@ interface WrittenSettings {
   readonly customers?: string;
   readonly redis?: object | undefined;
 }
-
-/** The settings of a configuration file that applications use. The others belong to the gateway. */
-const FILE_SETTINGS: ReadonlySet<string> = new Set([
-  'limits',
-  'redis',
-  'peers',
-  'etcd',
-  'trustedProxies',
-  'clientIpHeader',
-  'geoip',
-  'ipv6Prefix',
-  'headers',
-  'jwt',
-  'customers',
-  'block',
-  'exempt',
-]);
-
-/** The gateway's default of 250 ms is too short for an event loop that is busy with other work. */
-const DEFAULT_REDIS_TIMEOUT = '500ms';
 
 /** Stands in for a client of Redis during validation. The client's address replaces it later. */
 const CLIENT_PLACEHOLDER = { url: 'redis://client' };
@@ -137,10 +115,10 @@ function readObject(options: LimiterOptions): LibraryConfig {
  * application names the plan itself, so a placeholder passes that check and is dropped afterwards.
  */
 function validateOptions(settings: WrittenSettings): Config {
-  const config = validate({ ...settings, customers: CUSTOMERS_PLACEHOLDER }, 'options');
+  const config = validate({ ...settings, customers: CUSTOMERS_PLACEHOLDER });
   const hasOwnCustomers =
     customersOf({ limits: config.limits, customers: undefined }) !== undefined;
-  return hasOwnCustomers ? validate(settings, 'options') : { ...config, customers: undefined };
+  return hasOwnCustomers ? validate(settings) : { ...config, customers: undefined };
 }
 
 function isShared({ redis, peers }: LimiterOptions): boolean {
@@ -177,72 +155,32 @@ function withCommonSettings(limits: Record<string, LimitOptions>, common: LimitO
   return Object.fromEntries(entries.map(([name, own]) => [name, { key: 'ip', ...common, ...own }]));
 }
 
-/**
- * Variables are inserted only after the settings of the gateway have been dropped, because an
- * application need not have the variables that those settings refer to.
- */
 function readFile(path: string, env: Env): LibraryConfig {
-  const mask = new EnvMask(readFileSync(path, 'utf8'));
-  checkAliases(mask.masked, path);
-
-  const unmask = (_key: unknown, value: unknown): unknown =>
-    typeof value === 'string' ? mask.unmask(value) : value;
-  const file: object = parse(mask.masked, unmask, { merge: true, prettyErrors: false });
-
-  const used = Object.entries(file).filter(([name]) => FILE_SETTINGS.has(name));
-  const settings = complete(validate(Object.fromEntries(used), path, env), PROCESS_WARNINGS);
+  const settings = complete(readConfigFile(path, env), PROCESS_WARNINGS);
 
   // The limits of a file belong to different routes, so they do not all apply by default.
   return settings.names.length === 1 ? settings : { ...settings, names: [] };
 }
 
 /**
- * Rejects an alias within the value of its own anchor, because `parse` would follow it forever.
- *
- * @throws TypeError with the position of the alias
- */
-function checkAliases(text: string, path: string): void {
-  const lineCounter = new LineCounter();
-  const document = parseDocument(text, { lineCounter });
-
-  visit(document, {
-    Alias(_key, alias, ancestors) {
-      // Only the last anchor of a name counts, but resolving searches the whole document.
-      const suspects = ancestors.filter((node) => isNode(node) && node.anchor === alias.source);
-      if (!suspects.some((node) => node === alias.resolve(document))) return;
-
-      const { line, col } = lineCounter.linePos(offsetOf(alias));
-      throw new TypeError(`${path}:${line}:${col}: this alias refers to itself`);
-    },
-  });
-}
-
-/**
  * Validates settings as those of a gateway with one route that has all limits.
  *
- * @param origin paths in the settings are relative to its directory
  * @throws TypeError with all errors, one per line
  */
-function validate(settings: WrittenSettings, origin: string, env?: Env): Config {
-  const names = Object.keys(settings.limits ?? {});
+function validate(settings: WrittenSettings): Config {
+  const { limits = {}, redis } = settings;
+  const names = Object.keys(limits);
   const gateway = {
     ...settings,
-    redis: settings.redis && { timeout: DEFAULT_REDIS_TIMEOUT, ...settings.redis },
-    routes: [{ match: { path: pathWithParams(settings) }, respond: {}, limits: names }],
+    redis: redis && { ...REDIS_DEFAULTS, ...redis },
+    routes: [routeWithLimits(names, inspect(limits, { depth: null, maxArrayLength: null }))],
   };
 
-  const result = validateConfig(gateway, origin, { env });
+  const result = validateConfig(gateway, 'options');
   if ('config' in result) return result.config;
 
   const lines = result.errors.map((error) => describeError(error, names.length === 1));
   throw new TypeError(lines.join('\n'));
-}
-
-/** Returns a path with each segment that a limit names. Applications give the values as keys. */
-function pathWithParams({ limits = {} }: WrittenSettings): string {
-  const written = inspect(limits, { depth: null, maxArrayLength: null });
-  const segments = Array.from(written.matchAll(/\bparam: *([\w-]+)/g), ([, name]) => `{${name}}`);
-  return `/${[...new Set(segments), '*'].join('/')}`;
 }
 
 /** Names the option as a property path. The settings of a single limit are top-level options. */

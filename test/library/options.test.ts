@@ -244,10 +244,55 @@ limits:
     assert.deepEqual([names, config.redis?.url?.address.port], [['per-client'], 6379]);
     assert.throws(
       () => read(GATEWAY),
-      /^TypeError: redis\.url: the environment variable SLUICE_REDIS_URL is not set/,
+      /^TypeError: .*sluice\.yaml:4:15: the environment variable SLUICE_REDIS_URL is not set/,
     );
     const two = read('limits: { a: { key: ip, rate: 1/1s }, b: { key: global, rate: 1/1s } }');
     assert.deepEqual([two.names, [...two.config.limits.keys()]], [[], ['a', 'b']]);
+  });
+
+  it('has the names that the gateway reads, also if they look like numbers', () => {
+    const { config } = read(`
+customers: header:x-api-key
+limits:
+  1.0: { key: header:x-api-key, rate: 2/1h, plans: { 2026.10: { rate: 8/1h }, 007: { rate: 9/1h } } }
+`);
+    assert.deepEqual([...(config.limits.get('1.0')?.plans.keys() ?? [])], ['2026.10', '007']);
+  });
+
+  it('can use an anchor many times, also an anchor within the settings of the gateway', () => {
+    const copies = Array.from({ length: 200 }, (_, i) => `  l${i}: { <<: *base }`);
+    const { config } = read(`
+routes: [&base { key: param:tenant, rate: 2/1h }]
+limits:
+${copies.join('\n')}
+`);
+    assert.equal(config.limits.size, 200);
+  });
+
+  it('has the timeout of the library for Redis, unless it sets a timeout', () => {
+    const timeoutOf = (redis: string): number | undefined =>
+      read(`${redis}\nlimits: { a: { key: ip, rate: 1/1s } }`).config.redis?.timeoutMs;
+
+    assert.equal(timeoutOf(`redis: { url: "${REDIS}" }`), 500);
+    assert.equal(timeoutOf(`<<: { redis: { url: "${REDIS}" } }`), 500);
+    assert.equal(timeoutOf(`redis: { url: "${REDIS}", <<: { timeout: 1s } }`), 1000);
+  });
+
+  it('is refused with the errors of the gateway', () => {
+    const limits = 'limits: { a: { key: ip, rate: 1/1s } }\n';
+    const path = join(directory, 'sluice.yaml');
+    for (const [content, message] of [
+      [`${limits}redsi: { url: "${REDIS}" }`, /:2:1: unknown key "redsi" \(did you mean "redis"/],
+      [`${limits}${limits}`, /:2:1: "limits" is already set above/],
+      [`${limits}redis: { url: "redis://:hunter2@host }`, /:2:15: this " is never closed$/],
+      [`${limits}redis:`, /:2:1: redis has no value/],
+      ['', /the configuration is empty/],
+      ['- a', /:1:1: expected/],
+      [Buffer.from(`${limits}# Müller`, 'latin1'), /sluice\.yaml: .*save it as UTF-8/],
+    ] as const) {
+      writeFileSync(path, content);
+      assert.throws(() => readOptions(path, {}), { name: 'TypeError', message });
+    }
   });
 });
 
@@ -313,20 +358,16 @@ describe('circular settings', () => {
     }
   });
 
-  it('are invalid in a file, with the position of the alias', () => {
+  it('are invalid in a file, with a position', () => {
     const directory = temporaryFolder('options');
     const path = join(directory, 'sluice.yaml');
 
-    for (const line of [
-      'limits: &a { api: *a }',
-      'limits: &a { <<:  *a }',
-      'routes: &a [ one, *a ]',
-    ]) {
+    for (const [line, message] of [
+      ['limits: &a { api: *a }', /sluice\.yaml:2:14: unknown key "api"/],
+      ['limits: &a { <<:  *a }', /sluice\.yaml:2:19: this alias refers to itself/],
+    ] as const) {
       writeFileSync(path, `headers: none\n${line}\n`);
-      assert.throws(() => readOptions(path, {}), {
-        name: 'TypeError',
-        message: `${path}:2:19: this alias refers to itself`,
-      });
+      assert.throws(() => readOptions(path, {}), { name: 'TypeError', message });
     }
   });
 
