@@ -15,7 +15,7 @@ import type { AdminDeps } from './admin-deps.ts';
 import { membersOf } from './json-members.ts';
 import { refuseLabelAsCustomer } from './label-checks.ts';
 import { RECORDS_PER_ITERATION } from './record-api.ts';
-import { idOfClient, invalid } from './record-checks.ts';
+import { checkAccents, idOfClient, invalid } from './record-checks.ts';
 
 /** The most entries in one import. */
 export const IMPORT_SIZE = 5_000;
@@ -75,6 +75,7 @@ export async function checkImport(
   const values = new Map<string, Customer>();
   const clients = new Map<Entry, string>();
   const labels = new LabelIndex();
+  const teams = new Set<string>();
   let growth = 0;
   await checkEach((entry) => {
     const malformed = checks.whyMalformed(entry.value);
@@ -90,12 +91,14 @@ export async function checkImport(
         'keep only one entry for its key',
       );
     }
+    checkAccents(value, deps, teams);
     checks.checkScope(client, value);
     if (earlier === undefined)
       growth += deps.recordRoom.growthOf({ kind: 'customer', client }, value);
     values.set(client, value);
     clients.set(entry, client);
     labels.add(client, value);
+    if (value.team !== undefined) teams.add(value.team);
   });
   await checkEach((entry) => {
     const client = clients.get(entry);

@@ -113,3 +113,22 @@ it('a new key with a percent escape must say how it is meant', async () => {
   const stored = { customers: { 'b%3D': { plan: 'pro' } } };
   assert.equal((await shop.admin('PUT', '/v1/customers', stored)).status, 200);
 });
+
+it('a team does not get a second quota by another encoding of its accents', async () => {
+  const composed = 'Müller';
+  const decomposed = composed.normalize('NFD');
+  const { detail } = await refusalOf({ a: { team: composed }, b: { team: decomposed } });
+  assert.match(detail, /^entry 2 .* encodes its accents differently/);
+
+  await using shop = await startShop();
+  const register = (key: string, team: string) =>
+    shop.admin('POST', '/v1/customers', { key, team });
+  assert.equal((await register('a', decomposed)).status, 200);
+  assert.equal((await register('b', decomposed)).status, 200);
+  const replies = [
+    await register('c', composed),
+    await shop.admin('PUT', '/v1/customers', { customers: { c: { team: composed } } }),
+    await shop.admin('POST', '/v1/customers/import', { customers: [{ key: 'c', team: composed }] }),
+  ];
+  for (const reply of replies) assert.match(reply.text(), /encodes its accents differently/);
+});

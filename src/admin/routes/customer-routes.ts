@@ -33,7 +33,13 @@ import {
   routeOptions,
 } from '../record-api.ts';
 import { confirmChanges, storeChange } from '../record-changes.ts';
-import { checkFields, idOfClient, invalid, refuseUnclearSource } from '../record-checks.ts';
+import {
+  checkAccents,
+  checkFields,
+  idOfClient,
+  invalid,
+  refuseUnclearSource,
+} from '../record-checks.ts';
 import { RotationState } from '../rotation-schema.ts';
 import { isKnownTeam, LabeledTeams, teamsWithLabel } from '../search/team-search.ts';
 
@@ -242,6 +248,7 @@ export function checkNewFields(
   deps: AdminDeps,
 ): void {
   checkFields(client, fields, deps.config());
+  checkAccents(fields, deps);
   if (hasExpired(fields, deps.clock)) {
     throw invalid('expires is in the past', 'use a time in the future, or remove the customer');
   }
