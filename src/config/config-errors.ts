@@ -1,5 +1,7 @@
 /** The errors and warnings of a configuration, with their positions, and their text for users. */
 import assert from 'node:assert/strict';
+import type { SecretPart } from './secret-parts.ts';
+import { secretPartsOf, withoutParts } from './secret-parts.ts';
 
 /** An error or a warning. */
 export interface ConfigError {
@@ -71,6 +73,7 @@ export class ConfigErrorList {
   /** The offset of the first line break that `#lineStarts` does not cover yet, or -1. */
   #nextLineBreak: number;
   readonly #errors = new Map<string, { readonly offset: number; readonly error: ConfigError }>();
+  readonly #secretsByOffset = new Map<number, readonly SecretPart[]>();
 
   /** Settings from an object have no `text`. Their offsets only determine the order of errors. */
   constructor(file: string, text?: string) {
@@ -85,6 +88,12 @@ export class ConfigErrorList {
     return this.#errors.size === 0;
   }
 
+  /** Keeps what looks like a secret in `value` out of later errors at `offset`. */
+  concealSecretsOf(value: string, offset: number): void {
+    const parts = secretPartsOf(value);
+    if (parts.length > 0) this.#secretsByOffset.set(offset, parts);
+  }
+
   /**
    * Adds an error at `offset`, unless an equal error at this position was already found through
    * another alias.
@@ -96,14 +105,15 @@ export class ConfigErrorList {
 
     const { code, message, hint } = this.#errors.size < MAX_ERRORS ? description : TOO_MANY_ERRORS;
     const { line, column } = this.position(at);
+    const secrets = this.#secretsByOffset.get(offset) ?? [];
     const error = {
       code,
       file: this.#file,
       line,
       column,
-      message: printable(message),
-      hint: hint && printable(hint),
-      path,
+      message: printable(withoutParts(message, secrets)),
+      hint: hint && printable(withoutParts(hint, secrets)),
+      path: withoutParts(path, secrets),
     };
     this.#errors.set(id, { offset: at, error });
   }

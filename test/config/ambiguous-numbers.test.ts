@@ -2,9 +2,11 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the notation of files
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
 import { formatRate, parseRate } from '../../src/base/vocabulary/rates.ts';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
+import { formatRecordId } from '../../src/customers/records/record-format.ts';
 import { readUnits } from '../../src/extensions/usage/adjustment-units.ts';
 import { startShop } from '../support/instances/shop.ts';
 
@@ -107,4 +109,30 @@ describe('a number that has only one meaning', () => {
     assert.ok(rate !== undefined, 'a stored rate still has its meaning');
     assert.equal(formatRate(rate), '$1.1250/1d');
   });
+});
+
+it('a stored budget of $1.500 applies as before, and can be written back and removed', async () => {
+  await using shop = await startShop({
+    upstreams: { a: { servers: ['http://127.0.0.1:1'] } },
+    routes: [{ upstream: 'a', limits: ['a'] }],
+    limits: { a: { key: 'ip', cost: 'llm-price', rate: '$50/1d' } },
+  });
+  const path = '/v1/limits/a/overrides/192.0.2.1';
+  const stored = { rate: '$1.500/1d' };
+  assert.equal((await shop.admin('PUT', path, stored)).status, 400);
+
+  const now = systemClock.now();
+  const id = formatRecordId({ kind: 'override', limit: 'a', key: '192.0.2.1' });
+  const restored = await shop.admin('POST', '/v1/restore', {
+    version: 1,
+    createdAt: new Date(now).toISOString(),
+    entries: [{ kind: 'record', record: [id, now, stored] }],
+  });
+  assert.equal(restored.status, 200, restored.text());
+  const counters = await shop.admin('GET', '/v1/limits/a/keys/192.0.2.1');
+  assert.match(counters.text(), /\$1\.50\/1d/);
+
+  assert.equal((await shop.admin('PUT', path, stored)).status, 200);
+  assert.equal((await shop.admin('PUT', path, { rate: '$2.500/1d' })).status, 400);
+  assert.equal((await shop.admin('DELETE', path)).status, 200);
 });

@@ -207,6 +207,11 @@ class Reader {
 
       const innerPath = childPath(path, key);
       this.places.setKey(innerPath, entry.keyAt);
+      if (map.secret && keys === undefined) {
+        // The name and the secret may have been swapped, and errors have the name in their path.
+        const valueAt = isNode(entry.value) ? offsetOf(entry.value) : entry.keyAt;
+        for (const at of [entry.keyAt, valueAt]) this.#errors.concealSecretsOf(key, at);
+      }
       values.push([key, this.read(entry.value, entrySetting, innerPath)]);
     }
     return collectionOf(values, entrySetting);
@@ -246,6 +251,11 @@ class Reader {
     const given = this.#givenOf(node, setting, path);
     if (given === undefined) return undefined;
     if (given.fromEnv) this.places.setReference(path, given.shown);
+
+    // The errors of a setting that is meant for secrets do not quote them anyway.
+    if (typeof given.value === 'string' && (setting.type === 'file' || !isSecretValue(setting))) {
+      this.#errors.concealSecretsOf(given.value, offsetOf(node));
+    }
 
     const reading = readValue(setting.type, given, setting.rule);
     return 'error' in reading ? this.#report(offsetOf(node), path, reading.error) : reading.value;

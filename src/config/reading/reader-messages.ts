@@ -8,6 +8,7 @@ import { isMap, isScalar, isSeq } from 'yaml';
 import { suggest } from '../../base/text/suggest.ts';
 import { withoutCredentials } from '../addresses.ts';
 import type { ErrorDescription } from '../config-errors.ts';
+import { secretPartsOf, withoutParts } from '../secret-parts.ts';
 import type { SectionSetting, Setting } from '../setting.ts';
 import { isRequired, shortSettingOf } from '../setting.ts';
 import type { Given } from '../value-types.ts';
@@ -25,11 +26,12 @@ const LIKE_A_URL = /:\/\/|\?[^?=]*=/;
 const NOT_PLURAL: ReadonlySet<string> = new Set(['redis', 'peers']);
 
 /**
- * Shortens a string of the source for a message. The secrets of a URL are hidden first, because a
- * password cannot be recognized once the `@` after it has been cut off.
+ * Shortens a string of the source for a message. Secrets are hidden first, because they cannot be
+ * recognized once their end, or the `@` after a password, has been cut off.
  */
 export function shorten(source: string): string {
-  const text = LIKE_A_URL.test(source) ? withoutCredentials(source) : source;
+  const plain = LIKE_A_URL.test(source) ? withoutCredentials(source) : source;
+  const text = withoutParts(plain, secretPartsOf(plain));
   return text.length > MAX_QUOTED ? `${text.slice(0, KEPT_OF_LONG_TEXT)}…` : text;
 }
 

@@ -2,6 +2,7 @@
 import type { Node, YAMLMap } from 'yaml';
 import { isAlias, isMap, isNode, isScalar, isSeq } from 'yaml';
 import type { ErrorDescription } from '../config-errors.ts';
+import { shorten } from './reader-messages.ts';
 import type { SettingsSource } from './settings-source.ts';
 import { offsetOf } from './settings-source.ts';
 
@@ -17,8 +18,6 @@ const CHARACTERS_PER_VALUE = 100;
 const VALUES_PER_REPEATED_MAP = 10;
 /** The longest chain of maps of which each merges the next. A chain is followed by recursion. */
 const MAX_MERGE_DEPTH = 500;
-/** Messages quote at most this many characters of a key. */
-const MAX_QUOTED_KEY = 60;
 
 /** An alias without an anchor is usually an unquoted pattern, such as `*.example.com`. */
 export const BAD_ALIAS: ErrorDescription = {
@@ -173,7 +172,7 @@ function isMergeKey(key: unknown): boolean {
 function duplicateKey(name: string): ErrorDescription {
   return {
     code: 'duplicate-key',
-    message: `"${name.slice(0, MAX_QUOTED_KEY)}" is already set above`,
+    message: `"${shorten(name)}" is already set above`,
     hint: 'keep one of them',
   };
 }

@@ -55,13 +55,13 @@ test('numbers and booleans may come from the environment', () => {
 });
 
 test('a value cannot add structure, references or quotes', () => {
-  for (const value of ['a, listen: 1', '"', "'", '${OTHER}', '#', '\n', '{', '*x', 'null', '1']) {
+  for (const value of ['a, listen: 1', '"', "'", 'a${B}', '#', '\n', '{', '*x', 'null', '1']) {
     const config = load('forwardAuth: { token: ${T} }\n', { T: value });
     if (/^[\x21-\x7e]+$/.test(value))
       assert.ok(
         !Array.isArray(config) && 'admin' in config && config.forwardAuth?.tokens?.[0] === value,
       );
-    else assert.match(String(config), /^f:1:23: "\$\{T\}" (has an invalid value|ends with)[^,]*$/);
+    else assert.match(String(config), /^f:1:23: "\$\{T\}" has an invalid value[^,]*$/);
   }
 });
 
