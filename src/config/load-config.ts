@@ -106,9 +106,11 @@ export function loadConfig(
   env: Env,
   options: LoadOptions = {},
 ): LoadResult {
-  const errors = new ConfigErrorList(fileName, text);
-  const warnings = new ConfigErrorList(fileName, text);
-  const parsed = yamlSource(text, env, errors);
+  // In YAML, a carriage return alone is a line break, but the parser would continue a comment.
+  const yaml = text.replace(/\r(?!\n)/g, '\n');
+  const errors = new ConfigErrorList(fileName, yaml);
+  const warnings = new ConfigErrorList(fileName, yaml);
+  const parsed = yamlSource(yaml, env, errors);
   const source = errors.empty && options.adapt ? options.adapt(parsed, errors) : parsed;
   return loadSource(source, { fileName, errors, warnings }, options);
 }

@@ -243,6 +243,18 @@ test('a file may start with a byte order mark and have CRLF line endings', () =>
   assert.deepEqual(placesIn(`headers: drft\n${SMALL}    cost: 0\n`), ['1:10', '12:11']);
 });
 
+test('a carriage return alone ends a line, also a comment', () => {
+  configOf(`# A comment\r${SMALL.replaceAll('\n', '\r')}`);
+  assert.deepEqual(placesOf(`# A comment\rheaders: drft\n${SMALL}`), ['2:10']);
+});
+
+test('a no-break space that breaks the syntax is named, and is valid within a value', () => {
+  assert.deepEqual(errorsOf(`headers:\u00a0none\n${SMALL}`), [
+    'f:1:9: this is a no-break space (replace it with an ordinary space)',
+  ]);
+  configOf('routes: [{ respond: { body: "10\u00a0kg" } }]');
+});
+
 test('empty documents around the configuration are ignored, but a second one is an error', () => {
   configOf(`---\n# From a template\n---\n${SMALL}---\n`);
   assert.deepEqual(placesOf(`${SMALL}---\n---\nheaders: none\n`), ['12:1']);

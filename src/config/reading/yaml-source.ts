@@ -65,6 +65,13 @@ const UNQUOTED_PLACEHOLDER: ErrorDescription = {
   hint: 'put the value in quotes, as in "/users/{id}"',
 };
 
+/** Text that is copied from a web page often has these spaces. They are not white space in YAML. */
+const NO_BREAK_SPACE: ErrorDescription = {
+  code: 'syntax',
+  message: 'this is a no-break space',
+  hint: 'replace it with an ordinary space',
+};
+
 const TOO_MANY_TOKENS: ErrorDescription = {
   code: 'too-large',
   message: `the file is too large from here on, because it has more than ${MAX_TOKENS} YAML tokens`,
@@ -184,6 +191,14 @@ function reportSyntaxError(
   const description = ERRORS_WITH_OWN_CODE[error.code];
   if (description !== undefined) {
     errors.add(offset, '', description);
+    return;
+  }
+
+  // Only a no-break space in the indentation, or after the first word, is mistaken for syntax.
+  const lineStart = text.lastIndexOf('\n', offset) + 1;
+  const beforeSpace = /^[ -]*(?:[\w.][\w.-]*:)?(?=\u00a0)/.exec(text.slice(lineStart))?.[0];
+  if (beforeSpace !== undefined) {
+    errors.add(lineStart + beforeSpace.length, '', NO_BREAK_SPACE);
     return;
   }
 
