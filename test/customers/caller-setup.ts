@@ -46,7 +46,7 @@ export function setup({ block = [], exempt = [], customers = [], tokens }: Setup
       block: block.map(pattern),
       exempt: exempt.map(pattern),
       customers,
-      addressFiles: { trustedProxies: [], block: [], exempt: [], conditions: [] },
+      addressFiles: { trustedProxies: [], block: [], exempt: [], match: [], except: [] },
     },
     {
       records,

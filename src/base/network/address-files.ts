@@ -16,10 +16,13 @@ import { formatSize } from '../units.ts';
 import { AddressList, NOT_PUBLIC } from './address-list.ts';
 import { ProxyAddresses } from './proxy-addresses.ts';
 
+const USES = ['trustedProxies', 'block', 'exempt', 'match', 'except'] as const;
+
+/** A setting that can name a file of addresses. */
+export type AddressFileUse = (typeof USES)[number];
+
 /** The absolute paths of the files, by the setting that names them. */
-export type AddressFilePaths = Readonly<
-  Record<'trustedProxies' | 'block' | 'exempt' | 'conditions', readonly string[]>
->;
+export type AddressFilePaths = Readonly<Record<AddressFileUse, readonly string[]>>;
 
 /** The part of a configuration that {@link AddressFiles} reads. */
 interface AddressSettings {
@@ -85,7 +88,7 @@ export class AddressFiles {
     this.#files = files;
     const proxyFiles = this.#paths.trustedProxies.map((path) => this.#fileAt(path));
     this.proxies = new ProxyAddresses(settings.trustedProxies, proxyFiles);
-    for (const [path, { list }] of files) this.#requireEntries(path, list);
+    for (const [path, { list }] of files) this.#requireUsable(path, list);
   }
 
   /**
@@ -146,7 +149,7 @@ export class AddressFiles {
         const loaded = await load(path, clock);
         if (!isCurrent()) return;
 
-        this.#requireEntries(path, loaded.list);
+        this.#requireUsable(path, loaded.list);
         if (loaded.list.isEmpty && !file.list.isEmpty) {
           const hint =
             'the file no longer blocks any client; if that is not ' +
@@ -183,10 +186,12 @@ export class AddressFiles {
     return file;
   }
 
-  #requireEntries(path: string, list: AddressList): void {
-    const { trustedProxies, exempt, conditions } = this.#paths;
-    const needsEntries = [...trustedProxies, ...exempt, ...conditions].includes(path);
-    if (needsEntries && list.isEmpty) throw unusable(path, EMPTY_FILE);
+  /** One file can serve several settings, and must suit each of them. */
+  #requireUsable(path: string, list: AddressList): void {
+    for (const use of USES) {
+      const reason = this.#paths[use].includes(path) ? whyUnusable(list, use) : undefined;
+      if (reason !== undefined) throw unusable(path, reason);
+    }
   }
 
   #warnOfIgnoredBlocks(logger: Logger): void {
@@ -203,8 +208,21 @@ export class AddressFiles {
   }
 }
 
-/** The reason why a file without entries is invalid. */
-export const EMPTY_FILE = 'it has no addresses, and only the block setting accepts an empty file';
+/** Returns why a setting cannot use a list, or `undefined` if it can. */
+export function whyUnusable(list: AddressList, use: AddressFileUse): string | undefined {
+  if (list.isEmpty && use !== 'block') {
+    return 'it has no addresses, and only the block setting accepts an empty file';
+  }
+
+  // `8.1.2.3/8` may be a typo that trusts 16 million addresses. Published block lists have such
+  // lines, and their users cannot correct them.
+  const givesTrust = use !== 'block' && use !== 'match';
+  if (!givesTrust || list.lineWithHostBits === undefined) return undefined;
+  return (
+    `line ${list.lineWithHostBits} has host bits set; write the first address of the network, ` +
+    'or the address without a prefix length'
+  );
+}
 
 /**
  * Reads a file synchronously.

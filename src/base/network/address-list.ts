@@ -16,6 +16,16 @@ interface AddressRange {
   readonly last: bigint;
 }
 
+/** One line of a file. */
+interface ListEntry {
+  readonly range: AddressRange;
+  /** Whether the written address is not the first one of its network. */
+  readonly hasHostBits: boolean;
+}
+
+/** Matches a comment that may be the next cell of a table, and captures that cell. */
+const NEXT_CELL = /^; ?([^\s;]+)/;
+
 /** IPv4 addresses are numbered after all IPv6 addresses, so that no IPv6 network contains them. */
 const FIRST_IPV4 = 1n << BigInt(IPV6_BITS);
 
@@ -33,6 +43,8 @@ const STEP_RANGES = 4_000;
 
 /** An immutable set of IP addresses. */
 export class AddressList {
+  /** The first line with a network such as `8.1.2.3/8`, which is read as `8.0.0.0/8`. */
+  readonly lineWithHostBits: number | undefined;
   /** The ranges are in ascending order, and do not overlap. */
   readonly #ranges: readonly AddressRange[];
 
@@ -47,24 +59,30 @@ export class AddressList {
   }
 
   /**
-   * Parses a text with one address or network in each line. `#` and `;` start comments.
+   * Parses a text with one address or network in each line. `#` and `;` start comments, which may
+   * contain any bytes.
    *
    * @throws SluiceError SLUICE_CONFIG_INVALID with the number of the first invalid line
    */
   static *parse(text: string): Steps<AddressList> {
     const ranges: AddressRange[] = [];
+    let lineWithHostBits: number | undefined;
     let line = 0;
-    for (const [, content = ''] of text.matchAll(/([^#;\r\n]*)[^\r\n]*(?:\r\n?|\n|$)/g)) {
+    for (const [whole, content = ''] of text.matchAll(/([^#;\r\n]*)[^\r\n]*(?:\r\n?|\n|$)/g)) {
       line++;
-      const entry = content.trim();
-      if (entry !== '') ranges.push(parseEntry(entry, line));
+      if (content.trim() !== '') {
+        const { range, hasHostBits } = parseEntry(content, whole.slice(content.length), line);
+        ranges.push(range);
+        if (hasHostBits) lineWithHostBits ??= line;
+      }
       if (line % STEP_LINES === 0) yield;
     }
-    return new AddressList(yield* sortAndJoin(ranges));
+    return new AddressList(yield* sortAndJoin(ranges), lineWithHostBits);
   }
 
-  private constructor(ranges: readonly AddressRange[]) {
+  private constructor(ranges: readonly AddressRange[], lineWithHostBits?: number) {
     this.#ranges = ranges;
+    this.lineWithHostBits = lineWithHostBits;
   }
 
   get isEmpty(): boolean {
@@ -109,21 +127,40 @@ export class AddressList {
 export const NOT_PUBLIC = AddressList.of([...NOT_PUBLIC_IPV4, '::/3', '4000::/2', '8000::/1']);
 
 /** Errors do not quote the entry, because a wrong path could name a file with secrets. */
-function parseEntry(entry: string, line: number): AddressRange {
+function parseEntry(content: string, comment: string, line: number): ListEntry {
+  const entry = content.trim();
   const block = parseBlock(entry);
   if (block === undefined || block.base === UNIX_PEER) {
-    throw new SluiceError('SLUICE_CONFIG_INVALID', `line ${line} is not an IP address or network`);
+    // In UTF-16, every second byte of an address or a comment is 0.
+    const isBinary = (content + comment).includes('\0');
+    const problem = isBinary
+      ? 'is in another encoding, or the file is compressed; save it as UTF-8'
+      : 'is not an IP address or network';
+    throw lineError(line, problem);
+  }
+  if (content.endsWith(entry) && isAnotherAddress(comment, entry)) {
+    throw lineError(line, 'has several addresses, but ; starts a comment; use a line for each');
   }
 
   const range = rangeOf(block.base, block.prefixLength);
   const widest = range.first >= FIRST_IPV4 ? WIDEST_IPV4_PREFIX : WIDEST_IPV6_PREFIX;
   if (block.prefixLength < widest && !NOT_PUBLIC.covers(range)) {
-    const message =
-      `line ${line} is a public network that is wider than /${widest}; ` +
-      'if it is intended, split it into smaller networks';
-    throw new SluiceError('SLUICE_CONFIG_INVALID', message);
+    const fix = 'if it is intended, split it into smaller networks';
+    throw lineError(line, `is a public network that is wider than /${widest}; ${fix}`);
   }
-  return range;
+
+  const isNetwork = range.first !== range.last;
+  return { range, hasHostBits: isNetwork && numberOf(block.base) !== range.first };
+}
+
+/** A list can repeat the address in place of a host name that it could not resolve. */
+function isAnotherAddress(comment: string, entry: string): boolean {
+  const [, cell] = NEXT_CELL.exec(comment) ?? [];
+  return cell !== undefined && cell !== entry && parseBlock(cell) !== undefined;
+}
+
+function lineError(line: number, problem: string): SluiceError {
+  return new SluiceError('SLUICE_CONFIG_INVALID', `line ${line} ${problem}`);
 }
 
 function rangeOf(base: string, prefixLength: number): AddressRange {

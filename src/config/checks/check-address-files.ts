@@ -1,5 +1,6 @@
 /** Checks the entries `{ file: PATH }`, and the content of their files. */
-import { EMPTY_FILE, readAddressFile } from '../../base/network/address-files.ts';
+import type { AddressFileUse } from '../../base/network/address-files.ts';
+import { readAddressFile, whyUnusable } from '../../base/network/address-files.ts';
 import { isFileEntry } from '../file-entries.ts';
 import { formatPart } from '../key-sources.ts';
 import { unreadableReason } from '../pem-files.ts';
@@ -9,24 +10,28 @@ import { reporter } from './validation-context.ts';
 
 /** Reports files that cannot be used, and files in other fields of conditions than `ip`. */
 export function checkAddressFiles(context: ValidationContext): void {
-  const { file, places } = context;
+  const { file } = context;
   for (const setting of ['trustedProxies', 'block', 'exempt'] as const) {
     for (const [i, entry] of file[setting].entries()) {
-      if (isFileEntry(entry)) checkContent(entry.file, `${setting}/${i}/file`, context);
+      if (isFileEntry(entry)) checkContent(entry.file, setting, `${setting}/${i}/file`, context);
     }
   }
+  checkConditionFiles('match', context);
+  checkConditionFiles('except', context);
+}
 
-  const fields = [...file.limits.values()].flatMap((limit) => [
-    ...placedEntriesOf(limit, 'match', places),
-    ...placedEntriesOf(limit, 'except', places),
-  ]);
+function checkConditionFiles(setting: 'match' | 'except', context: ValidationContext): void {
+  const { file, places } = context;
+  const fields = [...file.limits.values()].flatMap((limit) =>
+    placedEntriesOf(limit, setting, places),
+  );
   for (const { path: fieldPath, part, values } of fields) {
     for (const [i, entry] of values.entries()) {
       if (!isFileEntry(entry)) continue;
 
       const path = `${places.ofEntry(fieldPath, i)}/file`;
       if (formatPart(part) === 'ip') {
-        checkContent(entry.file, path, context);
+        checkContent(entry.file, setting, path, context);
       } else {
         const message = 'only the ip field can read its values from a file';
         reporter(context, 'address-file').atKey(path, message, 'list the patterns here');
@@ -35,17 +40,22 @@ export function checkAddressFiles(context: ValidationContext): void {
   }
 }
 
-function checkContent(file: string, path: string, context: ValidationContext): void {
+function checkContent(
+  file: string,
+  use: AddressFileUse,
+  path: string,
+  context: ValidationContext,
+): void {
   // A running instance keeps the last valid content of a file, and checks a new file itself.
   if (context.isReload) return;
 
-  let reason = EMPTY_FILE;
+  let reason: string | undefined;
   try {
-    const list = readAddressFile(context.pem.resolve(file));
-    if (!list.isEmpty || path.startsWith('block/')) return;
+    reason = whyUnusable(readAddressFile(context.pem.resolve(file)), use);
   } catch (error) {
     reason = unreadableReason(error);
   }
+  if (reason === undefined) return;
 
   const message = `${context.places.show(path, file)} cannot be used: ${reason}`;
   const hint = 'use a file with one IP address or network per line';

@@ -2,7 +2,9 @@ import assert from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { inspect } from 'node:util';
 import { silentLogger } from '../../../src/base/logger.ts';
+import type { AddressFilePaths } from '../../../src/base/network/address-files.ts';
 import { AddressFiles } from '../../../src/base/network/address-files.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
@@ -17,7 +19,7 @@ test('a half-written address file is not applied, but the complete file is', asy
   const path = join(directory, 'exempt.txt');
   writeFileSync(path, '192.0.2.1\n');
   const files = AddressFiles.read({
-    addressFiles: { trustedProxies: [], block: [], exempt: [path], conditions: [] },
+    addressFiles: { trustedProxies: [], block: [], exempt: [path], match: [], except: [] },
     trustedProxies: [],
   });
   const exempt = (): string[] =>
@@ -56,7 +58,7 @@ test('a list in block that becomes empty is applied with one warning', async (t)
   const path = join(directory, 'block.txt');
   writeFileSync(path, '');
   const files = AddressFiles.read({
-    addressFiles: { trustedProxies: [], block: [path], exempt: [], conditions: [] },
+    addressFiles: { trustedProxies: [], block: [path], exempt: [], match: [], except: [] },
     trustedProxies: [],
   });
 
@@ -86,4 +88,35 @@ test('a list in block that becomes empty is applied with one warning', async (t)
 
   await replaceWith('');
   assert.equal(warnings.length, 1);
+});
+
+test('a network with host bits blocks, but never gets trust from a changed file', async (t) => {
+  const path = join(temporaryFolder('addresses'), 'list.txt');
+  const settingsWith = (paths: Partial<AddressFilePaths>) => ({
+    addressFiles: { trustedProxies: [], block: [], exempt: [], match: [], except: [], ...paths },
+    trustedProxies: [],
+  });
+  const clock = new VirtualClock();
+
+  writeFileSync(path, '# Ranges\n8.1.2.3/8\n');
+  const blocking = AddressFiles.read(settingsWith({ block: [path], match: [path] }));
+  assert.equal(blocking.blockingFile('8.9.9.9'), path);
+  const reload = blocking.withSettings(settingsWith({ block: [path], except: [path] }), clock);
+  await assert.rejects(reload, /line 2 has host bits set/);
+
+  writeFileSync(path, '8.1.2.3\n');
+  const files = AddressFiles.read(settingsWith({ trustedProxies: [path] }));
+  const lines: string[] = [];
+  const log = (fields: object, message: string) => lines.push(message + inspect(fields));
+  const logger = { ...silentLogger, warn: log, error: log };
+  files.watch(clock, logger, errorLogOf(logger));
+  t.after(() => void files.close());
+
+  writeFileSync(path, '8.1.2.3/8\n');
+  const isRefused = (): boolean => {
+    clock.advance(100);
+    return lines.some((line) => line.includes('line 1 has host bits set'));
+  };
+  await eventually('the change is refused', isRefused, { every: 20 });
+  assert.ok(files.proxies.contains('8.1.2.3') && !files.proxies.contains('8.9.9.9'));
 });

@@ -59,3 +59,28 @@ test('a long list is parsed in many steps, and loses no entry', () => {
   const list = runAtOnce(steps);
   assert.ok(networks.every((each) => list.contains(`${each}.1`) && !list.contains(`${each}.2`)));
 });
+
+test('a comment may have any bytes, but a list in UTF-16 is named as such', () => {
+  const comment = Buffer.from('# M\xfcller \0\xff\n9.9.9.9 ; \xe9\n', 'latin1');
+  assert.ok(parse(comment.toString()).contains('9.9.9.9'));
+
+  for (const text of ['\ufeff9.9.9.9\r\n', '\ufeff# Ranges\r\n9.9.9.9', '# Ranges\n9.9.9.9']) {
+    const bytes = Buffer.from(text, 'utf16le');
+    assert.throws(() => parse(bytes.toString()), /save it as UTF-8/);
+    assert.throws(() => parse(bytes.swap16().toString()), /save it as UTF-8/);
+  }
+});
+
+test('an address after a semicolon is not dropped as a comment', () => {
+  for (const line of ['1.2.3.4;5.6.7.8', '1.2.3.4; 5.6.7.0/24; 9.9.9.9']) {
+    assert.throws(() => parse(`\n${line}`), /line 2 has several addresses/, line);
+  }
+  for (const line of [
+    '1.2.3.4 ; 5.6.7.8',
+    '1.2.3.4;1.2.3.4',
+    '1.2.3.4;SBL1',
+    ';5.6.7.8\n1.2.3.4',
+  ]) {
+    assert.ok(parse(line).contains('1.2.3.4'), line);
+  }
+});
