@@ -25,7 +25,8 @@ export function readUnits(text: string, shown: string): ParseResult<WrittenUnits
   if (ambiguity !== undefined) return { error: ambiguity };
 
   const magnitude = text.replace(/^[+-]/, '');
-  const isMoney = !/^\d+$/.test(magnitude);
+  // Programs that write a CSV file often print a whole number as `10.0`.
+  const isMoney = !/^\d+(?:\.0+)?$/.test(magnitude);
   const units = isMoney ? parseMoney(magnitude) : Number(magnitude);
   if (units === undefined || units > MAX_UNITS) {
     return { error: { code: 'bad-units', message: `${shown} is invalid`, hint: UNITS_HINT } };
