@@ -10,14 +10,12 @@ import { HASHED } from '../base/text/key-format.ts';
 import { percentDecoded } from '../base/text/percent-decoding.ts';
 import { readCidr } from '../config/addresses.ts';
 import type { KeySource } from '../config/config.ts';
-import { formatSource } from '../config/key-sources.ts';
+import { formatSource, isCredential } from '../config/key-sources.ts';
 import { clientId } from '../customers/client-id.ts';
 import type { OverrideId } from '../customers/records/record.ts';
-import type { Records } from '../customers/records/records.ts';
-import { isCredential } from '../request/credential-sources.ts';
 import { isSecret } from '../request/keys/key.ts';
 import type { AdminDeps } from './admin-deps.ts';
-import { hasCounter, invalid } from './record-checks.ts';
+import { hasCounter, hasRecord, invalid } from './record-checks.ts';
 
 /** A bare value of a key, read as a value of a later alternative that is hashed. */
 interface SecretReading {
@@ -46,12 +44,6 @@ function namesSource(text: string, sources: readonly KeySource[]): boolean {
   return sources.some((each) =>
     name === 'credential' ? isCredential(each) : name === formatSource(each),
   );
-}
-
-/** Returns whether the client with this ID is a customer, is blocked or is exempt. */
-export function hasRecord(id: string, records: Records): boolean {
-  const kinds = ['customer', 'block', 'exemption'] as const;
-  return kinds.some((kind) => records.ofClient(kind, id) !== undefined);
 }
 
 /**

@@ -8,10 +8,9 @@ import { SluiceError } from '../base/errors.ts';
 import { FORBIDDEN } from '../base/network/statuses.ts';
 import { HASHED } from '../base/text/key-format.ts';
 import { parseDuration } from '../base/units.ts';
+import { listingErrorOf } from '../config/client-errors.ts';
 import type { ClientPattern, LimitConfig } from '../config/config.ts';
-import { copiedKeyErrorOf } from '../config/copied-keys.ts';
 import { formatSource, readKeyPart, SEVERAL_PARTS } from '../config/key-sources.ts';
-import { wildcardErrorOf } from '../config/user-agent-patterns.ts';
 import { blockId, readBlockOrId, writtenId } from '../customers/client-id.ts';
 import { AdminResponseError, callAdmin, listClients } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
@@ -175,7 +174,7 @@ async function blocksOfHash(
  */
 async function checkClient(client: ClientPattern, admin: AdminListener): Promise<void> {
   const limits = client.value.includes(',') ? await readLimitKeys(admin) : [];
-  const refusal = wildcardErrorOf('block', client) ?? copiedKeyErrorOf(client, limits);
+  const refusal = listingErrorOf('block', client, limits);
   if (refusal !== undefined) throw usageError(`${refusal.message} (${refusal.hint})`);
 }
 

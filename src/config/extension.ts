@@ -1,7 +1,7 @@
 /**
- * Lets a service outside of config/ read and check files of its own while a configuration loads.
- * The errors of these files are then reported by `sluice check`, at the start and by reloads, like
- * errors in settings.
+ * Lets code outside of config/ check settings, or read and check files of its own, while a
+ * configuration loads. Its errors are then reported by `sluice check`, at the start and by reloads,
+ * like all other errors.
  */
 import type { ValidationContext } from './checks/validation-context.ts';
 

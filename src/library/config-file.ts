@@ -16,6 +16,7 @@ import { offsetOf } from '../config/reading/settings-source.ts';
 import type { MapEntries } from '../config/reading/yaml-maps.ts';
 import { YamlMaps } from '../config/reading/yaml-maps.ts';
 import { fileSettings } from '../config/schema/file.ts';
+import { HIDDEN_OVERRIDES_CHECK } from '../limiter/plans/hidden-overrides.ts';
 import { REDIS_DEFAULTS, routeWithLimits } from './implied-settings.ts';
 
 /** The settings of a configuration file that applications use. The others belong to the gateway. */
@@ -42,7 +43,8 @@ const APPLICATION_SETTINGS: ReadonlySet<string> = new Set([
  * @throws TypeError with all errors, one per line
  */
 export function readConfigFile(path: string, env: Env): Config {
-  const result = loadConfigFile(path, env, { adapt: forApplication });
+  const extensions = [HIDDEN_OVERRIDES_CHECK];
+  const result = loadConfigFile(path, env, { adapt: forApplication, extensions });
   if ('config' in result) return result.config;
   throw new TypeError(result.errors.map(describeError).join('\n'));
 }

@@ -15,6 +15,7 @@ import { withHint } from '../config/config-errors.ts';
 import { validateConfig } from '../config/load-config.ts';
 import type { Env } from '../config/reading/env-references.ts';
 import { DEFAULT_ABANDON_TIMEOUT_MS } from '../config/schema/upstreams.ts';
+import { HIDDEN_OVERRIDES_CHECK } from '../limiter/plans/hidden-overrides.ts';
 import { checkedAbandonTimeout } from './call-options.ts';
 import { readConfigFile } from './config-file.ts';
 import { REDIS_DEFAULTS, routeWithLimits } from './implied-settings.ts';
@@ -176,7 +177,7 @@ function validate(settings: WrittenSettings): Config {
     routes: [routeWithLimits(names, inspect(limits, { depth: null, maxArrayLength: null }))],
   };
 
-  const result = validateConfig(gateway, 'options');
+  const result = validateConfig(gateway, 'options', { extensions: [HIDDEN_OVERRIDES_CHECK] });
   if ('config' in result) return result.config;
 
   const lines = result.errors.map((error) => describeError(error, names.length === 1));

@@ -2,6 +2,7 @@
 
 import { CREDENTIAL_NAMES } from '../base/vocabulary/credential-names.ts';
 import type { KeySource } from '../config/config.ts';
+import { isCredential } from '../config/key-sources.ts';
 import { hasExtraWords, hiddenCredential } from './authorization.ts';
 import { AmbiguousField } from './limited-request.ts';
 
@@ -9,13 +10,6 @@ import { AmbiguousField } from './limited-request.ts';
 export const CREDENTIALS = (['header', 'query', 'cookie'] as const).flatMap((kind) =>
   CREDENTIAL_NAMES.map((name) => ({ kind, name })),
 );
-
-/** Returns whether the source is one of {@link CREDENTIALS}. */
-export function isCredential(source: KeySource): boolean {
-  return CREDENTIALS.some(
-    ({ kind, name }) => kind === source.kind && 'name' in source && name === source.name,
-  );
-}
 
 const BEARER = /^Bearer(?: |%20)+/i;
 

@@ -12,8 +12,9 @@ import { quickConfig } from '../config/quick-config.ts';
 import type { Env } from '../config/reading/env-references.ts';
 import { DOMAINS_EXTENSION } from '../extensions/envoy/config/domains-extension.ts';
 import { configFromEnv } from '../extensions/envoy/config/ratelimit-env.ts';
+import { HIDDEN_OVERRIDES_CHECK } from '../limiter/plans/hidden-overrides.ts';
 
-const EXTENSIONS: readonly ConfigExtension[] = [DOMAINS_EXTENSION];
+const EXTENSIONS: readonly ConfigExtension[] = [HIDDEN_OVERRIDES_CHECK, DOMAINS_EXTENSION];
 
 /** Where a configuration comes from: a file, or only flags of the command line. */
 export type ConfigSource = FileSource | FlagSource;

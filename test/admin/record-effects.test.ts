@@ -100,7 +100,7 @@ describe('a change that can never have an effect is refused', () => {
     }
   });
 
-  it('if its key has a line ending or white space around it', async () => {
+  it('if its key has white space around it', async () => {
     await using instance = await start();
     const changesOf = (key: string): Change[] => [
       put('customers', key),
@@ -110,11 +110,25 @@ describe('a change that can never have an effect is refused', () => {
       override('api', key),
     ];
 
-    for (const key of ['secret\r', ' secret', '\ufeffsecret']) {
+    for (const key of ['secret ', ' secret', '\ufeffsecret']) {
       for (const change of changesOf(key)) await assertRefused(instance, change, /white space/);
     }
     await assertRefused(instance, override('parts', '192.0.2.7, GET'), /white space/);
     await assertAccepted(instance, [...changesOf('a secret'), ...changesOf('secret%20')]);
+  });
+
+  it('unless it blocks or removes a stored customer, whatever its spelling', async () => {
+    await using instance = await start();
+    const client = 'header:x-api-key=secret 192.0.2.7';
+
+    await assertRefused(instance, put('blocked', client), /several clients/);
+    await assertAccepted(instance, [put('customers', client.replace(' ', '%20'))]);
+    assert.equal(await instance.statusOf('secret 192.0.2.7'), 200);
+
+    await assertAccepted(instance, [put('blocked', client)]);
+    assert.equal(await instance.statusOf('secret 192.0.2.7'), 403);
+    const [, path] = put('customers', client);
+    assert.equal((await instance.admin('DELETE', path)).status, 200);
   });
 
   it('if it names a customer by a shortened hash', async () => {

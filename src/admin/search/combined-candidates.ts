@@ -13,7 +13,8 @@ import { clientId } from '../../customers/client-id.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { keysMeantBy } from '../../limiter/inspection/key-admin.ts';
 import { isSecret, KeyReader } from '../../request/keys/key.ts';
-import { hasRecord, isUnexplainedText } from '../bare-values.ts';
+import { isUnexplainedText } from '../bare-values.ts';
+import { hasRecord } from '../record-checks.ts';
 import type { Candidate } from './candidates.ts';
 import { isKnownTeam } from './team-search.ts';
 

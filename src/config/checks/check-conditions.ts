@@ -15,7 +15,7 @@ import { isSecretSource } from './check-key-settings.ts';
 import { patternMismatchOf } from './check-override-keys.ts';
 import { checkPresence } from './check-tls.ts';
 import { hasTrailingSlash, warnOfTrailingSlash } from './check-trailing-slash.ts';
-import { mismatchInForm } from './pattern-forms.ts';
+import { mismatchInForm, mismatchInText } from './pattern-forms.ts';
 import { placedEntriesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
@@ -62,7 +62,10 @@ function checkEntries(
     for (const [i, pattern] of values.entries()) {
       if (isFileEntry(pattern)) continue;
 
-      const mismatch = patternMismatchOf(pattern, part) ?? mismatchInForm(pattern, part, setting);
+      const mismatch =
+        patternMismatchOf(pattern, part) ??
+        mismatchInForm(pattern, part, setting) ??
+        mismatchInText(pattern, part);
       if (mismatch === undefined) continue;
 
       const path = places.ofEntry(entryPath, i);

@@ -6,11 +6,12 @@
 import { FOREIGN_SYNTAX, PATH_LIST } from '../../base/text/patterns.ts';
 import type { KeySource } from '../config.ts';
 import { formatPart } from '../key-sources.ts';
+import { strayTextErrorOf } from '../stray-text.ts';
 
 /** Why no key can match a pattern, and how to fix it. */
 export interface PatternMismatch {
   readonly reason: string;
-  readonly hint: string;
+  readonly hint: string | undefined;
 }
 
 type PatternSetting = 'match' | 'except' | 'overrides';
@@ -71,6 +72,15 @@ export function mismatchInKeyPart(
   // Keys have other spellings for methods, countries and autonomous systems than conditions.
   const isPathOrHost = ['path', 'host'].includes(formatPart(part));
   return isPathOrHost && !TAGGED.test(text) ? mismatchInForm(text, part, 'overrides') : undefined;
+}
+
+/** Finds text that was typed or pasted together with a value of the first of these sources. */
+export function mismatchInText(
+  value: string,
+  [source]: readonly KeySource[],
+): PatternMismatch | undefined {
+  const error = source && strayTextErrorOf({ source, value });
+  return error && { reason: error.message, hint: error.hint };
 }
 
 function mistakeInPath(pattern: string, setting: PatternSetting): PatternMismatch | undefined {

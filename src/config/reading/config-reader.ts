@@ -17,7 +17,7 @@ import type {
 } from '../setting.ts';
 import { fieldOf, hasUniqueEntries, shortSettingOf } from '../setting.ts';
 import type { Given } from '../value-types.ts';
-import { readName, readValue } from '../value-types.ts';
+import { entriesIn, readName, readValue } from '../value-types.ts';
 import { childPath, Places } from './places.ts';
 import * as messages from './reader-messages.ts';
 import { isSecretValue, mayContainSecret, withoutLiteralText } from './secret-text.ts';
@@ -99,6 +99,7 @@ class Reader {
     if (setting.kind === 'value') return this.#readValue(node, setting, path);
 
     if (setting.kind === 'list' && setting.orOne) {
+      if (setting.entry.kind === 'value') return this.#readValues(node, setting.entry, path);
       const value = this.#readScalar(node, setting.entry, path);
       return value === undefined ? undefined : [value];
     }
@@ -249,7 +250,20 @@ class Reader {
     if (this.#ignoredPaths.includes(path)) return undefined;
 
     const given = this.#givenOf(node, setting, path);
+    return given && this.#convert(given, node, setting, path);
+  }
+
+  /** Reads a scalar in the place of a list of values. */
+  #readValues(node: Scalar, setting: ValueSetting, path: string): unknown {
+    const given = this.#givenOf(node, setting, path);
     if (given === undefined) return undefined;
+
+    const entries = entriesIn(setting.type, given);
+    const values = entries.map((entry) => this.#convert(entry, node, setting, path));
+    return values.includes(undefined) ? undefined : values;
+  }
+
+  #convert(given: Given, node: Scalar, setting: ValueSetting, path: string): unknown {
     if (given.fromEnv) this.places.setReference(path, given.shown);
 
     // The errors of a setting that is meant for secrets do not quote them anyway.

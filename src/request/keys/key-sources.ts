@@ -3,10 +3,11 @@
 import { countedAddress } from '../../base/network/counted-address.ts';
 import { KNOWN_METHODS } from '../../base/network/http.ts';
 import type { ClaimSource, KeySource } from '../../config/config.ts';
+import { isCredential } from '../../config/key-sources.ts';
 import { canonicalAuthorization } from '../authorization.ts';
 import { folded } from '../body/json-fields.ts';
 import type { Claims } from '../claims.ts';
-import { checkCredential, isAuthorization, isCredential } from '../credential-sources.ts';
+import { checkCredential, isAuthorization } from '../credential-sources.ts';
 import type { Identity, LimitedRequest } from '../limited-request.ts';
 import { AmbiguousField } from '../limited-request.ts';
 import { rememberedLast } from '../remembered.ts';

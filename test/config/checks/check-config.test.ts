@@ -59,8 +59,6 @@ test('a limit is checked with the values of each override', () => {
       'burst-with-rates',
     [`key: header:k, rate: 1/1s, overrides: [{ key: a, rate: [${manyRates}] }]`]: 'too-many-rates',
     'key: header:k, rate: 1/1s, overrides: [{ key: a, max: 3 }]': 'other-algorithm',
-    'key: header:k, rate: 1/1s, overrides: [{ key: "a*b", rate: 2/1s }, { key: "a**b", rate: 3/1s }]':
-      'hidden-override',
     'key: header:k, rate: 1/1s, overrides: [{ key: "**", rate: 2/1s }]': 'never-denies',
   };
   for (const [settings, code] of Object.entries(cases)) {

@@ -11,3 +11,12 @@ it('a final * is valid after overrides that treat some keys differently', () => 
     assert.deepEqual(findingsOf({ a: `key: ip, overrides: ${overrides}` }), []);
   }
 });
+
+it('a pattern with the prefix of the first alternative is refused', () => {
+  const findings = (pattern: string) =>
+    findingsOf({ a: `key: query:id|ip, overrides: [{ key: "${pattern}", deny: true }]` });
+
+  assert.deepEqual(findings('query:id=partner-*'), ['idle-override']);
+  assert.ok(!findings('partner-*').includes('idle-override'));
+  assert.ok(!findings('ip=10.*').includes('idle-override'));
+});

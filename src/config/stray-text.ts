@@ -1,0 +1,95 @@
+/**
+ * Finds text that was typed or pasted together with the value of a client, an override or a
+ * condition. Such a value is valid in the notation of keys, but no request has it, so a revoked key
+ * would keep working. Errors quote nothing, because the value may be a credential.
+ *
+ * Only new input is checked. Stored records are read without these checks.
+ */
+import type { ClientPattern } from './key-sources.ts';
+import { formatSource, isCredential, readBlockedClient } from './key-sources.ts';
+import { isPlaceholder } from './secrets.ts';
+import type { ListingError } from './user-agent-patterns.ts';
+import { isUserAgentPattern } from './user-agent-patterns.ts';
+
+/** Matches no format character within a word, because some scripts need it there. */
+const PADDING = /^[\s\p{Cf}]|[\r\n]|[\s\p{Cf}]$/u;
+const QUOTED = /^["'“‘].+["'”’]$/;
+/** Matches a regular expression or a map of nginx, but not a version such as `Chrome/120.*`. */
+const REGULAR_EXPRESSION = /^(?:\.\*|[~^]|\(\?i\))|\|/;
+/** Matches each word after the first one, and the separator in front of it. */
+const LATER_WORDS = /([\s,])([^\s,]+)/g;
+
+/** Returns why no request has the value of a client, or `undefined` if nothing is wrong. */
+export function strayTextErrorOf(client: ClientPattern): ListingError | undefined {
+  const { source, value } = client;
+  if (PADDING.test(value)) {
+    return {
+      message: 'the value has white space around it, a line break or an invisible character',
+      hint: 'remove it, or percent-encode it if it belongs to the value, such as %20 for a space',
+    };
+  }
+  if (hasSecondClient(client)) {
+    return {
+      message: 'the value contains several clients',
+      hint:
+        'give each client an entry of its own, which starts with a dash in YAML; write %20 or ' +
+        '%2C for a space or a comma that belongs to the value',
+    };
+  }
+  if (isListOfPatterns(value)) {
+    return {
+      message: 'the value contains several patterns',
+      hint: 'give each pattern an entry of its own, or write %2C for a comma that belongs to it',
+    };
+  }
+  if (isUserAgentPattern(client) && REGULAR_EXPRESSION.test(value)) {
+    return {
+      message: 'the value looks like a regular expression, but only * has a special meaning',
+      hint:
+        'write one pattern such as *GPTBot* for each user agent; percent-encode a literal ' +
+        'character, such as %7C for |',
+    };
+  }
+  if (QUOTED.test(value) && !mayHaveQuotes(client)) {
+    return {
+      message: 'the quotes around the value would be a part of it',
+      hint: 'remove them, or put them around the whole entry',
+    };
+  }
+  if (isCredential(source) && isPlaceholder(value)) {
+    return {
+      message: 'the key is a placeholder that has not been replaced',
+      hint: `write the key, or \${NAME} in a configuration file; if this is the key, use its hash`,
+    };
+  }
+  return undefined;
+}
+
+/** YAML joins an entry without its dash to the previous entry, with a space in between. */
+function hasSecondClient({ source, value }: ClientPattern): boolean {
+  const isUserAgent = formatSource(source) === 'header:user-agent';
+  return Array.from(value.matchAll(LATER_WORDS)).some(({ 1: separator, 2: word = '', index }) => {
+    if (word.includes('=')) return 'value' in readBlockedClient(word);
+
+    // A version such as 120.0.0.0 looks like an address, and so does `::`.
+    const mayBeVersion = isUserAgent && value[index - 1] !== '*';
+    const mayBeAddress = separator !== ',' && /\d/.test(word) && !mayBeVersion;
+    return mayBeAddress && 'value' in readBlockedClient(word);
+  });
+}
+
+/** Recognizes `*a*, *b*` and `a-*|b-*`, but neither `*KHTML, like*` nor `*,*`. */
+function isListOfPatterns(value: string): boolean {
+  const pieces = value.split(/[,|]/).map((piece) => piece.trim());
+  if (pieces.length === 1 || pieces.includes('*')) return false;
+  return (
+    pieces.every((piece) => piece.startsWith('*')) || pieces.every((piece) => piece.endsWith('*'))
+  );
+}
+
+/** Quotes belong to an ETag, to a client hint, and to the user agent of some bots. */
+function mayHaveQuotes(client: ClientPattern): boolean {
+  const { kind } = client.source;
+  if (isCredential(client.source) || isUserAgentPattern(client)) return false;
+  return kind !== 'jwt' && kind !== 'cookie';
+}
