@@ -4,10 +4,11 @@ import { readFileSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { codeOf, reasonOf } from '../base/errors.ts';
 import { describeFolder } from '../base/file-watcher.ts';
+import type { FileFault } from './pem-certificates.ts';
+import { certificatesFault } from './pem-certificates.ts';
 
 /** The content of a file, or an error that continues a sentence after the name of the file. */
-export type PemReading =
-  { readonly text: string } | { readonly error: string; readonly hint?: string };
+export type PemReading = { readonly text: string } | FileFault;
 
 /** When a certificate is valid, in milliseconds since the Unix epoch. */
 export interface Validity {
@@ -25,6 +26,8 @@ const MAX_BYTES = 4 * 1024 * 1024;
 export class PemFiles {
   readonly #directory: string;
   readonly #read = new Map<string, PemReading>();
+  /** By content, because many upstreams may name one bundle with 150 certificates. */
+  readonly #certificateFaults = new Map<string, FileFault | undefined>();
 
   /** Relative paths start at `directory`. */
   constructor(directory: string) {
@@ -47,12 +50,13 @@ export class PemFiles {
     const reading = known ?? readText(this.resolve(path), 'a PEM file');
     if (known === undefined) this.#read.set(path, reading);
     if ('error' in reading) return reading;
-    if (holds === 'key' && /ENCRYPTED/.test(reading.text)) {
-      const hint = 'decrypt it with openssl pkey -in <file> -out <new file>';
-      return { error: 'contains an encrypted key, which is not supported', hint };
+
+    const { text } = reading;
+    if (holds === 'key') return keyFault(text) ?? reading;
+    if (!this.#certificateFaults.has(text)) {
+      this.#certificateFaults.set(text, certificatesFault(text));
     }
-    const error = holds === 'key' ? keyError(reading.text) : certificateError(reading.text);
-    return error === undefined ? reading : { error };
+    return this.#certificateFaults.get(text) ?? reading;
   }
 
   /**
@@ -91,10 +95,12 @@ export function belongTogether(certificate: string, key: string): boolean {
  * the Unix epoch). Returns undefined for anything else, also for a text that is not a certificate.
  */
 export function expiredOn(certificate: string, now: number): string | undefined {
-  if (certificateError(certificate) !== undefined) return undefined;
-
-  const { validTo } = new X509Certificate(certificate);
-  return Date.parse(validTo) > now ? undefined : validTo;
+  try {
+    const { validTo } = new X509Certificate(certificate);
+    return Date.parse(validTo) > now ? undefined : validTo;
+  } catch {
+    return undefined;
+  }
 }
 
 /** Returns the validity of the first certificate in a PEM text, without its intermediates. */
@@ -147,23 +153,19 @@ function readText(file: string, kind: string): PemReading {
   }
 }
 
-function certificateError(text: string): string | undefined {
-  if (!text.includes('-----BEGIN CERTIFICATE-----')) return 'contains no PEM certificate';
-  try {
-    new X509Certificate(text);
-    return undefined;
-  } catch {
-    return 'contains an invalid certificate';
+function keyFault(text: string): FileFault | undefined {
+  if (/ENCRYPTED/.test(text)) {
+    const hint = 'decrypt it with openssl pkey -in <file> -out <new file>';
+    return { error: 'contains an encrypted key, which is not supported', hint };
   }
-}
-
-function keyError(text: string): string | undefined {
-  if (!/-----BEGIN (?:[A-Z]+ )?PRIVATE KEY-----/.test(text)) return 'contains no PEM private key';
+  if (!/-----BEGIN (?:[A-Z]+ )?PRIVATE KEY-----/.test(text)) {
+    return { error: 'contains no PEM private key' };
+  }
   try {
     createPrivateKey(text);
     return undefined;
   } catch {
-    return 'contains an invalid private key';
+    return { error: 'contains an invalid private key' };
   }
 }
 

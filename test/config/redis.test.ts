@@ -159,7 +159,7 @@ describe('files', () => {
       errorsOf(withTls({ ca: 'server.key', cert: 'cut.pem', key: 'locked.key' }), config),
       [
         'redis/tls/ca: "server.key" contains no PEM certificate',
-        'redis/tls/cert: "cut.pem" contains an invalid certificate',
+        'redis/tls/cert: "cut.pem" contains an invalid certificate in line 1',
         'redis/tls/key: "locked.key" contains an encrypted key, which is not supported',
       ],
     );
