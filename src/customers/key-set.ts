@@ -18,6 +18,11 @@ const TRIED_ALGORITHMS = new Map([
 const NOT_FOR_VERIFYING = 'its use or key_ops does not allow verifying';
 /** A log line gives the reasons for at most this many keys. */
 const MAX_REASONS = 5;
+/**
+ * The largest response holds about this many RSA keys. It could hold 350,000 empty objects, whose
+ * examination would stall the proxy.
+ */
+const MAX_KEYS = 2_500;
 
 /** What an issuer has published. */
 export interface KeySet {
@@ -33,7 +38,7 @@ export interface KeySet {
 /**
  * Reads the response of an issuer.
  *
- * @throws Error if it is not a key set
+ * @throws Error if it is not a key set, or has too many keys
  */
 export async function parseKeySet(json: string): Promise<KeySet> {
   const keys: JWK[] = [];
@@ -60,11 +65,15 @@ export async function parseKeySet(json: string): Promise<KeySet> {
 
 function publishedKeysOf(json: string): readonly JWK[] {
   try {
-    return createLocalJWKSet(JSON.parse(json)).jwks().keys;
+    const set = JSON.parse(json);
+    // jose copies the set, so the keys are counted first.
+    const hasTooMany = Array.isArray(set.keys) && set.keys.length > MAX_KEYS;
+    if (!hasTooMany) return createLocalJWKSet(set).jwks().keys;
   } catch {
     // The message of a SyntaxError would quote the response.
     throw new Error('the response is not a JSON Web Key Set');
   }
+  throw new Error(`the JSON Web Key Set has more than ${MAX_KEYS} keys`);
 }
 
 /** .NET writes the members that are not set as empty lists, and some serializers as `null`. */

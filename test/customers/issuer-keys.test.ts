@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import { gzipSync } from 'node:zlib';
 import { silentLogger } from '../../src/base/logger.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { IssuerKeys } from '../../src/customers/issuer-keys.ts';
@@ -95,4 +96,39 @@ test('a download ends after two seconds, also within the body', async () => {
   clock.advance(2_000);
   await starting;
   assert.equal(keys.failure, 'timeout after 2000 ms');
+});
+
+test('a key set past its limits is refused, and the last keys stay valid', async (t) => {
+  const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  const key = publicKey.export({ format: 'jwk' });
+  const setOf = (count: number) =>
+    JSON.stringify({ keys: Array.from({ length: count }, (_, i) => ({ ...key, kid: `${i}` })) });
+  let body = setOf(500).padEnd(1024 * 1024);
+  await using server = await startUpstream((_request, response) => {
+    response.writeHead(200, { 'content-encoding': 'gzip' }).end(gzipSync(body));
+  });
+  const cases: [string, string][] = [
+    [`${body} `, 'the response is larger than 1MiB; check that jwks is the URL of a key set'],
+    [setOf(2_501), 'the JSON Web Key Set has more than 2500 keys'],
+  ];
+  const honest = body;
+
+  for (const [refused, reason] of cases) {
+    const clock = new VirtualClock();
+    const reasons: unknown[] = [];
+    const keys = new IssuerKeys(`${server.url}/jwks.json`, clock, {
+      ...silentLogger,
+      warn: (fields) => void reasons.push('reason' in fields && fields.reason),
+    });
+    t.after(() => keys.close());
+    body = honest;
+    await keys.start();
+
+    body = refused;
+    clock.advance(5_000);
+    await keys.refresh();
+
+    assert.deepEqual(reasons, [reason]);
+    assert.equal((await keys.keysFor({ alg: 'ES256', kid: '499' })).length, 1);
+  }
 });
