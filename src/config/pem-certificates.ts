@@ -8,7 +8,7 @@
  */
 import { X509Certificate } from 'node:crypto';
 
-/** A fault of a file. `error` continues a sentence after the name of the file, and quotes nothing. */
+/** A fault of a file. `error` continues a sentence after the file name, and quotes nothing. */
 export interface FileFault {
   readonly error: string;
   readonly hint?: string;
