@@ -1,11 +1,12 @@
 /** Parses the YAML of a configuration file, and explains its syntax errors. */
 import type { Alias, Document, Node, YAMLError } from 'yaml';
-import { Composer, isAlias, isCollection, isScalar, Parser, visit } from 'yaml';
+import { isAlias, isCollection, isScalar, visit } from 'yaml';
 import type { ConfigErrorList, ErrorDescription } from '../config-errors.ts';
 import type { Env } from './env-references.ts';
 import { EnvMask } from './env-references.ts';
 import type { SettingsSource } from './settings-source.ts';
 import { MAX_DEPTH, offsetOf, TOO_DEEP } from './settings-source.ts';
+import { parseDocuments } from './yaml-documents.ts';
 import { BAD_ALIAS } from './yaml-maps.ts';
 import { findTokenPastLimit, MAX_TOKENS } from './yaml-size.ts';
 
@@ -142,37 +143,6 @@ function parseRoot(text: string, errors: ConfigErrorList): Node | undefined {
     return undefined;
   }
   return root;
-}
-
-/**
- * Returns the first two documents that are not empty, or undefined if the parser gives up.
- * Templates often leave an empty document behind, such as a final `---`.
- */
-function parseDocuments(text: string): readonly Document.Parsed[] | undefined {
-  // `YamlMaps` finds duplicate keys, with better messages.
-  const composer = new Composer({ uniqueKeys: false, version: '1.2', strict: true });
-  const documents: Document.Parsed[] = [];
-
-  // The parser can create an error for each token, and a stack trace triples its memory.
-  // `Reflect.set` does not throw if an application has frozen the built-in objects.
-  const { stackTraceLimit } = Error;
-  Reflect.set(Error, 'stackTraceLimit', 0);
-  try {
-    for (const document of composer.compose(new Parser().parse(text))) {
-      if (!isEmpty(document)) documents.push(document);
-      if (documents.length === 2) break;
-    }
-    return documents;
-  } catch {
-    return undefined;
-  } finally {
-    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
-  }
-}
-
-function isEmpty({ contents, errors, warnings }: Document.Parsed): boolean {
-  const hasContent = contents !== null && !(isScalar(contents) && contents.value === null);
-  return !hasContent && errors.length === 0 && warnings.length === 0;
 }
 
 /** Returns the offset of the `---` that starts a document, or else the end of the text. */

@@ -53,8 +53,20 @@ const VALID = [
     'value: 2026-01-01',
     'descriptors: ~',
   ],
+  'rate_limit: { unit: hour, requests_per_unit: 010 }',
+  'rate_limit: { unit: hour, requests_per_unit: 0x10 }',
+  'rate_limit: { requests_per_unit: 7, <<: *hourly }',
+  '<<: { rate_limit: *hourly }, rate_limit: { unit: day }',
+  '<<: [{ value: a }, { value: b }]',
+  'rate_limit: *hourly, rate_limit: ~, rate_limit: { unit: day }',
+  'rate_limit: *hourly, shadow_mode: N',
 ];
 const INVALID = [
+  'shadow_mode: enabled',
+  'quota_mode: 1',
+  'rate_limit: ""',
+  'rate_limit: { unit: hour, requests_per_unit: 1.000 }',
+  'rate_limit: { unit: hour, requests_per_unit: "" }',
   ...[
     'unknown: a',
     'rate_limit: {}',
@@ -116,7 +128,7 @@ it('accepts the same 200 files as the reference, and reads the same limits', asy
 descriptors:
   - { key: file${i}, rate_limit: &hourly { unit: hour, requests_per_unit: ${i} } }
   - { key: nested, descriptors: ${draw(random, 2)} }
-`;
+${i % 2 === 0 ? '---' : ''}`;
     writeFileSync(join(folder, 'a.yaml'), text);
     let actual: readonly string[] | string;
     try {

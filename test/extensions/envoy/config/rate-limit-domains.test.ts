@@ -9,7 +9,10 @@ import { LimitTree } from '../../../../src/extensions/envoy/config/limit-tree.ts
 import { readDomainFiles } from '../../../../src/extensions/envoy/config/rate-limit-domains.ts';
 import { temporaryFolder } from '../../../support/machine/temporary-folder.ts';
 
-function read(files: Readonly<Record<string, string>>, merge = false): readonly DomainConfig[] {
+function read(
+  files: Readonly<Record<string, string | Buffer>>,
+  merge = false,
+): readonly DomainConfig[] {
   const folder = temporaryFolder('domains');
   for (const [name, text] of Object.entries(files)) {
     mkdirSync(dirname(join(folder, name)), { recursive: true });
@@ -132,6 +135,39 @@ ${descriptors.join('\n')}
     assert.deepEqual(units, Array(202).fill(5));
   });
 
+  test('may have empty documents after the first', () => {
+    for (const end of ['---', '---\n# Source: chart\n---\n', '...\n---\n', '--- ~']) {
+      const domains = read({ 'shop.yaml': `---\ndomain: shop\n${end}` });
+      assert.deepEqual(domains, [{ domain: 'shop', descriptors: [] }], end);
+    }
+  });
+
+  test('has switches and numbers in each clear spelling', () => {
+    const descriptorWith = (keys: string) => read(withKeys(keys))[0]?.descriptors[0];
+    for (const on of ['true', '"true"', 'YES', 'on', 'y']) {
+      assert.equal(descriptorWith(`shadow_mode: ${on}`)?.shadow, true, on);
+    }
+    for (const off of ['false', '"false"', 'NO', 'off', 'n', '~', '', '""']) {
+      assert.equal(descriptorWith(`shadow_mode: ${off}`)?.shadow, false, off);
+    }
+    const numbers = { '"10"': 10, '10.0': 10, '1e+06': 1_000_000, '010': 8, '09': 9, '~': 0 };
+    for (const [text, units] of Object.entries(numbers)) {
+      const descriptor = descriptorWith(`rate_limit: { unit: hour, requests_per_unit: ${text} }`);
+      assert.equal(descriptor?.limit?.units, units, text);
+    }
+  });
+
+  test('may change a part of a merged limit', () => {
+    const text = `
+domain: shop
+descriptors:
+  - &first { key: first, rate_limit: { unit: hour, requests_per_unit: 5 } }
+  - { <<: *first, key: second, rate_limit: { unit: minute } }
+`;
+    const limit = read({ 'shop.yaml': text })[0]?.descriptors[1]?.limit;
+    assert.deepEqual([limit?.units, limit?.unit], [5, 2]);
+  });
+
   test('is a mounted ConfigMap, whose files are links to hidden ones', () => {
     const folder = temporaryFolder('domains');
     mkdirSync(join(folder, '..version'));
@@ -168,9 +204,13 @@ describe('an invalid configuration file', () => {
   const NUMBERS =
     'shop.client: requests_per_unit and unit_multiplier must be whole numbers below 2^32';
   const cases: Readonly<Record<string, string>> = {
-    'value: [a]': 'value must be a single value',
-    'shadow_mod: true': 'unknown key shadow_mod',
-    'descriptors: a': 'descriptors must be a list',
+    'value: [a]': 'value must be a single value at line 2, column 37',
+    'shadow_mod: true': 'unknown key shadow_mod at line 2, column 30',
+    'shadow_mode: enabled': 'shadow_mode must be true or false at line 2, column 43',
+    [hour('requests_per_unit: 1.000')]:
+      'requests_per_unit is ambiguous at line 2, column 75 (write 1000 or 1)',
+    [hour('requests_per_unit: ""')]: NUMBERS,
+    'descriptors: a': 'descriptors must be a list at line 2, column 43',
     'descriptors: [{ key: a, value: b }, { key: a_b }]':
       'shop.client.a_b: this descriptor exists twice',
     'descriptors: [{ value: a }]': 'shop.client._a: key is missing',
@@ -191,11 +231,44 @@ describe('an invalid configuration file', () => {
 
   test('has a wrong alias, which is not reported as a bug', () => {
     const reasons = {
-      'descriptors: &a [{ key: k, descriptors: *a }]': /^a\.yaml: descriptors are nested more than/,
-      'descriptors: *unknown': /^a\.yaml: Unresolved alias/,
-      '<<: text': /^a\.yaml: Merge sources must be maps/,
+      'descriptors: &a [{ key: k, descriptors: *a }]':
+        /^a\.yaml: keys are nested more than 200 levels deep/,
+      'descriptors: *unknown': /^a\.yaml: this alias has no anchor before it at line 2/,
+      '<<: text': /^a\.yaml: expected keys with values at line 2/,
+      '<<: &a { <<: *a }': /^a\.yaml: keys are nested more than 200 levels deep/,
     };
     for (const [text, message] of Object.entries(reasons)) {
+      const files = { 'a.yaml': `domain: shop\n${text}` };
+      assert.throws(() => read(files), { code: 'SLUICE_CONFIG_INVALID', message });
+    }
+  });
+
+  test('has limits in a second document, which would never apply', () => {
+    assert.throws(() => read({ 'a.yaml': 'domain: shop\n---\ndomain: blog' }), {
+      message:
+        'a.yaml: a second document has no effect at line 2, column 1 ' +
+        '(give each domain a file of its own)',
+    });
+  });
+
+  test('is not UTF-8', () => {
+    assert.throws(() => read({ 'a.yaml': Buffer.from('domain: müller', 'latin1') }), {
+      message: 'a.yaml: it is not UTF-8 (save it as UTF-8)',
+    });
+  });
+
+  test('is too large, by itself or with its aliases', () => {
+    const doubled = Array.from(
+      { length: 30 },
+      (_, i) => `  - &a${i + 1} { key: k, descriptors: [*a${i}, *a${i}] }`,
+    );
+    const cases: [string, RegExp][] = [
+      ['#'.repeat(8 * 1024 * 1024), /larger than 8MiB/],
+      ['['.repeat(300_000), /more than 400000 YAML tokens/],
+      [`descriptors:\n  - &a0 { key: k }\n${doubled.join('\n')}`, /more than 200000 keys/],
+      [`metadata: ${'['.repeat(20_000)}${']'.repeat(20_000)}`, /^a\.yaml: /],
+    ];
+    for (const [text, message] of cases) {
       const files = { 'a.yaml': `domain: shop\n${text}` };
       assert.throws(() => read(files), { code: 'SLUICE_CONFIG_INVALID', message });
     }
@@ -218,7 +291,7 @@ describe('an invalid configuration file', () => {
     for (const text of ['', 'descriptors: []'])
       assert.throws(() => read({ 'a.yaml': text }), { message: 'a.yaml: domain is missing' });
     assert.throws(() => read({ 'a.yaml': '- domain: shop' }), {
-      message: 'a.yaml: expected keys with values',
+      message: 'a.yaml: expected keys with values at line 1, column 1',
     });
     const text = 'domain: shop\ndescriptors: [';
     assert.throws(() => read({ 'a.yaml': text }), {
