@@ -79,6 +79,7 @@ describe('loaded packages', { concurrency: 2 }, () => {
       // Part of the compiler of fast-json-stringify, which Fastify would load.
       'json-schema-ref-resolver',
       'fetch',
+      'encoding-sniffer',
     ]);
   });
 
@@ -91,6 +92,13 @@ describe('loaded packages', { concurrency: 2 }, () => {
     const loaded = await loadedBy('check', (env) =>
       runSluice(['check', file], { env, program: FROM_SOURCES }),
     );
-    assertAbsent(loaded, ['fastify', 'pino', 'ioredis', '@prometheus-io/client', 'fetch']);
+    assertAbsent(loaded, [
+      'fastify',
+      'pino',
+      'ioredis',
+      '@prometheus-io/client',
+      'fetch',
+      'encoding-sniffer',
+    ]);
   });
 });

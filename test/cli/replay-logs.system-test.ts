@@ -85,6 +85,18 @@ describe('several logs', { skip: process.platform === 'win32' }, () => {
     assert.deepEqual([result.requests, order.outOfOrder], [900, 0]);
   });
 
+  it('count once if they are named twice, but a copy is another log', () => {
+    const log = save('twice.log', steady(100));
+
+    const { logs, lines } = replayInShell(
+      'ln -s twice.log "$LOGS/twice.symlink"; ' +
+        'cp "$LOGS/twice.log" "$LOGS/twice.copy"; ' +
+        'replay "$LOGS/twice.log" "$LOGS"/twice.* - < "$LOGS/twice.log"',
+    );
+
+    assert.deepEqual([logs, lines.requests], [[log, join(dir, 'twice.copy')], 200]);
+  });
+
   it('may be in UTF-16, also if they are compressed or piped', () => {
     const littleEndian = Buffer.from(`\uFEFF${steady(900).join('\r\n')}\r\n`, 'utf16le');
     writeFileSync(join(dir, 'little.log'), littleEndian);
@@ -96,6 +108,29 @@ describe('several logs', { skip: process.platform === 'win32' }, () => {
 
     assert.deepEqual([lines.requests, lines.bad], [2_700, 0]);
   });
+});
+
+describe('a log with long lines', () => {
+  const request = (target: string) =>
+    `192.0.2.1 - - [01/Jul/2026:00:00:00 +0000] "GET ${target} HTTP/1.1" 200 5 "-" "curl"\n`;
+
+  /** Replays 3,500 requests, in a heap that is smaller than the log. */
+  async function assertReplayed(linesOfRequest: string, heapMb: number): Promise<void> {
+    const log = join(dir, 'long-lines.gz');
+    writeFileSync(log, Buffer.concat(Array(350).fill(gzipSync(linesOfRequest.repeat(10)))));
+
+    // With its large default for young objects, V8 would collect such a small heap all the time.
+    const env = { NODE_OPTIONS: `--max-old-space-size=${heapMb} --max-semi-space-size=4` };
+    const { stdout } = await runSluice(['replay', '--limit', '20/1m', log], { env });
+
+    assert.match(stdout, /: 3,480 of 3,500 requests throttled/);
+  }
+
+  it('need not fit in memory if they are requests of the same second', () =>
+    assertReplayed(request(`/?${'a'.repeat(40_000)}`), 120));
+
+  it('need not fit in memory if they are between the requests', () =>
+    assertReplayed(`${request('/a/path/of/some/length')}#${'a'.repeat(16_000)}\n`, 56));
 });
 
 describe('a log that is out of order', () => {

@@ -47,7 +47,7 @@ export function parseCombinedLine(line: string): ParsedLine {
   }
 
   const rest = line.slice(request.end);
-  const duration = DURATION.exec(rest)?.[1];
+  const duration = rest.includes('ms') ? DURATION.exec(rest)?.[1] : undefined;
   const status = /^ (\d{3})\b/.exec(rest)?.[1];
   const { headers, known } = headersAfter(line, request.end);
   return {
@@ -79,8 +79,9 @@ function headersAfter(line: string, start: number): Pick<LogEntry, 'headers' | '
 
   const known = headerNamesOf(values);
   const headers: Record<string, string> = {};
-  for (const [index, name] of [...known].entries()) {
-    const value = values[index];
+  let index = 0;
+  for (const name of known) {
+    const value = values[index++];
     if (value !== undefined && isLoggedValue(value)) headers[name] = value;
   }
   return { headers, known };
@@ -99,6 +100,13 @@ function headerNamesOf(values: readonly string[]): ReadonlySet<string> {
  */
 function quoted(line: string, start: number): { text: string; end: number } | undefined {
   if (line[start] !== '"') return undefined;
+
+  // Fast path: most fields have no escapes.
+  const close = line.indexOf('"', start + 1);
+  if (close === -1) return undefined;
+  const text = line.slice(start + 1, close);
+  if (!text.includes('\\')) return { text, end: close + 1 };
+
   for (let i = start + 1; i < line.length; i++) {
     if (line[i] === '\\') i += 1;
     else if (line[i] === '"') return { text: unescaped(line.slice(start + 1, i)), end: i + 1 };
@@ -108,7 +116,6 @@ function quoted(line: string, start: number): { text: string; end: number } | un
 
 /** Decodes the `\xHH` of nginx and Apache, and removes the backslash of other escapes. */
 function unescaped(text: string): string {
-  if (!text.includes('\\')) return text;
   return text.replace(
     /\\(?:x([0-9A-Fa-f]{2})|(.))/g,
     (_, hex: string | undefined, character: string | undefined) =>

@@ -1,10 +1,11 @@
 /** Reads the lines of a log from a file, a pipe or standard input (`-`), compressed or not. */
-import type { Stats } from 'node:fs';
-import { createReadStream, statSync } from 'node:fs';
+import type { BigIntStats } from 'node:fs';
+import { createReadStream, fstatSync, statSync } from 'node:fs';
 import { pipeline } from 'node:stream';
-import { createGunzip } from 'node:zlib';
+import { DecodeStream } from 'encoding-sniffer';
 import { codeOf, SluiceError } from '../../../base/errors.ts';
 import { unreadableReason } from '../../../config/pem-files.ts';
+import { decompress } from './decompress.ts';
 import { LineSplitter } from './line-splitter.ts';
 
 interface ReadListener {
@@ -14,55 +15,34 @@ interface ReadListener {
   onDamage(reason: string): void;
 }
 
-/** The first bytes of every gzip file (RFC 1952, section 2.3.1). */
-const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
+const STANDARD_INPUT_DESCRIPTOR = 0;
 
 /**
  * Yields the lines of each piece of a log. Closes the file, even if the caller stops early.
  * @throws SluiceError SLUICE_USAGE if the log cannot be read
  */
-export async function* linesOf(file: string, listener: ReadListener): AsyncGenerator<string[]> {
+export function linesOf(file: string, listener: ReadListener): AsyncGenerator<string[]> {
+  return linesIn(readPieces(file, listener), file, listener);
+}
+
+/** Like {@link linesOf}, for the bytes of the log `file`. */
+export async function* linesIn(
+  pieces: AsyncGenerator<Buffer, undefined>,
+  file: string,
+  { onDamage }: ReadListener,
+): AsyncGenerator<string[]> {
+  // Only a byte order mark overrides this encoding. Windows PowerShell saves redirected output in
+  // UTF-16 with a mark.
+  const decoder = new DecodeStream({ userEncoding: 'utf-8' });
   const splitter = new LineSplitter();
-  const pieces = readPieces(file, listener);
   try {
-    for await (const piece of unzip(pieces, listener)) yield splitter.push(piece);
+    // An error reaches the loop, too.
+    const texts = pipeline(decompress(pieces, nameOf(file), onDamage), decoder, () => {});
+    for await (const text of texts) yield splitter.push(text as string);
   } finally {
     await pieces.return(undefined);
   }
   yield splitter.end();
-}
-
-async function* unzip(
-  pieces: AsyncGenerator<Buffer, undefined>,
-  listener: ReadListener,
-): AsyncGenerator<Buffer> {
-  let { value: head } = await pieces.next();
-  // A pipe may deliver a single byte.
-  while (head?.length === 1) {
-    const { value: more } = await pieces.next();
-    if (more === undefined) break;
-    head = Buffer.concat([head, more]);
-  }
-  if (head === undefined) return;
-
-  if (!GZIP_MAGIC.equals(head.subarray(0, GZIP_MAGIC.length))) {
-    yield head;
-    yield* pieces;
-    return;
-  }
-
-  const compressed = async function* (first: Buffer): AsyncGenerator<Buffer> {
-    yield first;
-    yield* pieces;
-  };
-  try {
-    // The error reaches the loop, too.
-    for await (const piece of pipeline(compressed(head), createGunzip(), () => {}))
-      yield piece as Buffer;
-  } catch (error) {
-    if (error instanceof SluiceError) throw error;
-    listener.onDamage(`truncated or damaged gzip: ${unreadableReason(error)}`);
-  }
 }
 
 async function* readPieces(
@@ -94,7 +74,7 @@ export function sizeOf(files: readonly string[]): number | undefined {
     const stats = statOf(file);
     if (stats.isDirectory()) throw new SluiceError('SLUICE_USAGE', `${file} is a directory`);
     if (!stats.isFile()) return undefined;
-    sum += stats.size;
+    sum += Number(stats.size);
   }
   return sum;
 }
@@ -104,9 +84,30 @@ export function isRegularFile(file: string): boolean {
   return file !== '-' && statOf(file).isFile();
 }
 
-function statOf(file: string): Stats {
+/**
+ * Keeps only the first name of each file. Patterns such as `access.log access.log*` overlap, and
+ * Kubernetes links to each log from a second directory. Equal copies are different logs.
+ * @throws SluiceError SLUICE_USAGE if a file does not exist
+ */
+export function distinctFiles(files: readonly string[]): string[] {
+  const seen = new Set<string>();
+  return files.filter((file) => {
+    const stats = statOf(file);
+    // Some network file systems report the inode 0 for all files.
+    if (!stats.isFile() || stats.ino === 0n) return true;
+
+    const identity = `${stats.dev}:${stats.ino}`;
+    if (seen.has(identity)) return false;
+    seen.add(identity);
+    return true;
+  });
+}
+
+/** The numbers are BigInts, because an inode can have more digits than a number holds. */
+function statOf(file: string): BigIntStats {
+  const options = { bigint: true } as const;
   try {
-    return statSync(file);
+    return file === '-' ? fstatSync(STANDARD_INPUT_DESCRIPTOR, options) : statSync(file, options);
   } catch (error) {
     throw unreadable(file, error);
   }

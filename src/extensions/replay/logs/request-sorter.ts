@@ -1,4 +1,6 @@
 /** Puts logged requests in the order in which they began. Servers log them when they end. */
+
+import { charactersOf } from './entry-memory.ts';
 import type { LogEntry } from './log-entry.ts';
 
 /** A request with its place in the log. */
@@ -19,8 +21,15 @@ const NONE: readonly never[] = [];
 const SORT_AT = 1.25;
 /** Size of the sorting buffer: two minutes at a few hundred requests per second. */
 const HELD = 20_000;
+/**
+ * The sorting buffer holds fewer requests if they average more than 1,600 characters, as in a flood
+ * with long URLs. Together with {@link MAX_CHARACTERS_PER_SECOND}, this fits a heap of 256 MB.
+ */
+const HELD_CHARACTERS = 32_000_000;
 /** Maximum number of requests that are distributed over the same second together. */
 const MAX_PER_SECOND = 50_000;
+/** Maximum size of the requests that are distributed over the same second together. */
+const MAX_CHARACTERS_PER_SECOND = 16_000_000;
 
 /**
  * Sorts requests by time if no more than {@link HELD} others lie between their places. Requests
@@ -29,12 +38,14 @@ const MAX_PER_SECOND = 50_000;
  */
 export class RequestSorter {
   readonly #held: number;
-  #waiting: LoggedRequest[] = [];
+  readonly #waiting: LoggedRequest[] = [];
+  #waitingCharacters = 0;
   #latest = Number.NEGATIVE_INFINITY;
   #released = Number.NEGATIVE_INFINITY;
   #now = Number.NEGATIVE_INFINITY;
   /** Requests of the same whole second. */
   #second: LoggedRequest[] = [];
+  #secondCharacters = 0;
   /** How far the log deviates from the order of time. */
   readonly disorder = {
     /** Requests that were logged after later ones. */
@@ -63,21 +74,37 @@ export class RequestSorter {
     if (atMs < this.#latest) this.disorder.outOfOrder += 1;
     else this.#latest = atMs;
     this.#waiting.push(request);
-    if (this.#waiting.length <= this.#held * SORT_AT) return NONE;
-    return this.#release(this.#waiting.length - this.#held);
+    this.#waitingCharacters += charactersOf(request.entry);
+    const hasRoom =
+      this.#waiting.length <= this.#held * SORT_AT &&
+      this.#waitingCharacters <= HELD_CHARACTERS * SORT_AT;
+    return hasRoom ? NONE : this.#releaseAllBut(this.#held);
   }
 
   /** Returns the remaining requests. */
   end(): readonly TimedRequest[] {
-    return [...this.#release(this.#waiting.length), ...this.#spreadSecond()];
+    return [...this.#releaseAllBut(0), ...this.#spreadSecond()];
   }
 
-  #release(count: number): readonly TimedRequest[] {
+  /** Releases the earliest requests, until at most `held` remain, and their size is in bounds. */
+  #releaseAllBut(held: number): readonly TimedRequest[] {
     this.#waiting.sort((a, b) => a.entry.atMs - b.entry.atMs);
-    return this.#waiting.splice(0, count).flatMap((request) => this.#next(request));
+    const released: TimedRequest[] = [];
+    let count = 0;
+    for (const request of this.#waiting) {
+      const remaining = this.#waiting.length - count;
+      if (remaining <= held && this.#waitingCharacters <= HELD_CHARACTERS) break;
+
+      const characters = charactersOf(request.entry);
+      this.#waitingCharacters -= characters;
+      count += 1;
+      for (const timed of this.#next(request, characters)) released.push(timed);
+    }
+    this.#waiting.splice(0, count);
+    return released;
   }
 
-  #next(request: LoggedRequest): readonly TimedRequest[] {
+  #next(request: LoggedRequest, characters: number): readonly TimedRequest[] {
     const { atMs, wholeSecond, durationMs = 0 } = request.entry;
     if (atMs < this.#released) {
       this.disorder.late += 1;
@@ -87,24 +114,27 @@ export class RequestSorter {
       this.#released = atMs;
     }
 
-    const isSameSecond =
-      wholeSecond && atMs === this.#second[0]?.entry.atMs && this.#second.length < MAX_PER_SECOND;
+    const hasRoom =
+      this.#second.length < MAX_PER_SECOND && this.#secondCharacters < MAX_CHARACTERS_PER_SECOND;
+    const isSameSecond = wholeSecond && atMs === this.#second[0]?.entry.atMs && hasRoom;
     const before = isSameSecond ? NONE : this.#spreadSecond();
     if (!wholeSecond) return [...before, this.#timed(request, atMs)];
     this.#second.push(request);
+    this.#secondCharacters += characters;
     return before;
   }
 
   #spreadSecond(): readonly TimedRequest[] {
     const requests = this.#second;
     this.#second = [];
+    this.#secondCharacters = 0;
     return requests.map((request, i) =>
       this.#timed(request, request.entry.atMs + (i * 1_000) / requests.length),
     );
   }
 
-  #timed(request: LoggedRequest, at: number): TimedRequest {
+  #timed({ entry, file, line }: LoggedRequest, at: number): TimedRequest {
     this.#now = Math.max(this.#now, Math.floor(at));
-    return { ...request, at: this.#now };
+    return { entry, file, line, at: this.#now };
   }
 }

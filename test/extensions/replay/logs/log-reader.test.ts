@@ -8,64 +8,12 @@ import { NO_NAMES } from '../../../../src/extensions/replay/logs/log-entry.ts';
 import type { TimedRequest } from '../../../../src/extensions/replay/logs/request-sorter.ts';
 import { RequestSorter } from '../../../../src/extensions/replay/logs/request-sorter.ts';
 
-function split(bytes: Buffer, cuts: readonly number[]): string[] {
-  const splitter = new LineSplitter();
-  const lines: string[] = [];
-  let from = 0;
-  for (const cut of [
-    ...cuts.map((at) => at % (bytes.length + 1)).sort((a, b) => a - b),
-    bytes.length,
-  ]) {
-    lines.push(...splitter.push(bytes.subarray(from, cut)));
-    from = cut;
-  }
-  return [...lines, ...splitter.end()];
-}
-
 describe('lines', () => {
-  it('do not depend on how the bytes are split', () => {
-    const text = fc.array(
-      fc
-        .oneof(fc.string(), fc.constantFrom('ä€😀', '', '\uFEFF'))
-        .map((each) => each.replace(/[\r\n]/g, '')),
-    );
-    fc.assert(
-      fc.property(
-        text,
-        fc.array(fc.nat(500), { maxLength: 8 }),
-        fc.constantFrom('\n', '\r\n'),
-        (lines, cuts, end) => {
-          const bytes = Buffer.from(lines.map((line) => line + end).join(''));
-          // Lone surrogates have no UTF-8 encoding, and a leading byte order mark is not part of
-          // the text.
-          const expected = lines.map((line) => Buffer.from(line).toString());
-          if (expected[0] !== undefined) expected[0] = expected[0].replace(/^\uFEFF/, '');
-          assert.deepEqual(split(bytes, cuts), expected);
-        },
-      ),
-    );
-  });
-
-  it('may be in UTF-16 with a byte order mark, in both byte orders', () => {
-    const littleEndian = Buffer.from('\uFEFFä€😀\r\n\u0a0a\r\nlast', 'utf16le');
-    for (const bytes of [littleEndian, Buffer.from(littleEndian).swap16()]) {
-      for (let cut = 0; cut < bytes.length; cut++) {
-        assert.deepEqual(split(bytes, [cut, cut + 1]), ['ä€😀', '\u0a0a', 'last']);
-      }
-    }
-  });
-
-  it('may be shorter than a byte order mark', () =>
-    assert.deepEqual(split(Buffer.from('a'), []), ['a']));
-
-  it('need no line break after the last one', () =>
-    assert.deepEqual(split(Buffer.from('\uFEFFa\nb'), [4]), ['a', 'b']));
-
   it('that are too long are truncated, and the next one is complete', () => {
     const splitter = new LineSplitter();
     const lines: string[] = [];
-    for (let i = 0; i < 100; i++) lines.push(...splitter.push(Buffer.alloc(10_000, 'x')));
-    lines.push(...splitter.push(Buffer.from('y\nnext\n')));
+    for (let i = 0; i < 100; i++) lines.push(...splitter.push('x'.repeat(10_000)));
+    lines.push(...splitter.push('y\nnext\n'));
     assert.deepEqual(
       lines.map((line) => line.length),
       [MAX_LINE + 1, 4],
@@ -155,6 +103,21 @@ describe('requests in order', () => {
       ],
     );
     assert.deepEqual(order.disorder, { outOfOrder: 1, late: 1, misplaced: 1, latestMs: 5_000 });
+  });
+
+  it('are held back in full number if they are ordinary, and in bounded memory if not', () => {
+    const heldOf = (targetLength: number, count: number): number => {
+      const sorter = new RequestSorter();
+      const target = '/'.repeat(targetLength);
+      for (let line = 1; line <= count; line++) {
+        sorter.push({ entry: { ...entry(line), target }, file: 'f', line });
+      }
+      return sorter.end().length;
+    };
+
+    assert.equal(heldOf(1_500, 25_000), 25_000);
+    const held = heldOf(60_000, 2_000);
+    assert.ok(held > 500 && held < 700, `${held} requests`);
   });
 
   it('of the same whole second are spread over it, in the order of the log', () => {
