@@ -22,7 +22,7 @@ export function ambiguityOf(text: string, shown: string): ErrorDescription | und
   const [, amount = '', window = ''] = /^([^/]*)(\/\d*[a-z]{1,2})?$/.exec(text) ?? [];
   const hint = hintForAmbiguous(amount, window);
   if (hint === undefined) return undefined;
-  return { code: 'ambiguous-number', message: `${shown} ${IS_AMBIGUOUS}`, hint };
+  return { code: AMBIGUOUS_NUMBER, message: `${shown} ${IS_AMBIGUOUS}`, hint };
 }
 
 /**

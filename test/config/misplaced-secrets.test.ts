@@ -58,6 +58,7 @@ describe('a secret in the wrong place', () => {
       for (const text of [
         SMALL.replace('upstream: api', `upstream: "${secret}"`),
         SMALL.replace('[per-client]', `[per-client, "${secret}"]`),
+        `${SMALL}redis: { url: redis://a, passwordFile: "${secret}" }`,
         `${SMALL}geoip: ["${secret}"]`,
         `${SMALL}tls: { certificates: [{ cert: "${secret}", key: "${secret}" }] }`,
         `${SMALL}admin: { "${secret}": a, "${secret}": b }`,

@@ -3,12 +3,14 @@
  * each limit exist.
  */
 
+import { existsSync } from 'node:fs';
 import { formatRate } from '../../base/vocabulary/rates.ts';
 import { isReplicated, SHARINGS, usesPeers } from '../../base/vocabulary/sharings.ts';
 import { isLoopback, isWildcard, socketPath } from '../addresses.ts';
 import { sharingOf } from '../config.ts';
 import { UNIQUE_PREFIX_HINT } from '../schema/peers.ts';
 import type { LimitShape, PeersShape, RedisShape } from '../schema/shapes.ts';
+import { secretPartsOf } from '../secret-parts.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
@@ -56,6 +58,10 @@ function checkRedisCredentials(redis: RedisShape, context: ValidationContext): v
   } else if (redis.password !== undefined) {
     const message = 'password and passwordFile are both set';
     reporter(context, 'redis-credentials').atKey('redis/passwordFile', message, 'remove one');
+  } else if (isPasswordInPlaceOfPath(redis.passwordFile, context)) {
+    const message = 'no file has this name, which looks like the password itself';
+    const hint = 'write the path of a file, or use the setting password';
+    reporter(context, 'redis-credentials').atValue('redis/passwordFile', message, hint);
   }
   checkUser('redis/sentinel', redis.sentinel, 'redis-credentials', context);
 
@@ -283,4 +289,9 @@ function checkShares(
     'clients within the limit would be denied; use sharing: random-leaders, or raise the limit ' +
     `to at least ${MIN_SHARE * instances}`;
   warner(context, 'small-share').atValue(`${path}/sharing`, message, hint);
+}
+
+/** A missing file is otherwise found only at the start, which writes its path to the log. */
+function isPasswordInPlaceOfPath(path: string, { pem }: ValidationContext): boolean {
+  return secretPartsOf(path).length > 0 && !existsSync(pem.resolve(path));
 }

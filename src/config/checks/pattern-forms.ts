@@ -103,7 +103,7 @@ function mistakeInPath(pattern: string, setting: PatternSetting): PatternMismatc
   if (!NOT_NORMALIZED.test(pattern)) return undefined;
   return {
     reason: 'paths are compared without repeated slashes and dot segments',
-    hint: 'remove them',
+    hint: 'remove them, or write %2F for a slash that clients send percent-encoded',
   };
 }
 

@@ -1,5 +1,4 @@
 /** Reads and watches `redis.passwordFile`. */
-import { basename } from 'node:path';
 import type { Clock } from '../../base/clock.ts';
 import { isOutOfFiles } from '../../base/errors.ts';
 import { FileWatcher } from '../../base/file-watcher.ts';
@@ -7,7 +6,6 @@ import type { ErrorLog, Logger } from '../../base/logger.ts';
 import { readTextFile } from '../../base/text/text-file.ts';
 import { withHint } from '../../config/config-errors.ts';
 import { unreadableReason } from '../../config/pem-files.ts';
-import { secretPartsOf, withoutParts } from '../../config/secret-parts.ts';
 import { readSecretText } from '../../config/secrets.ts';
 
 /** The longest passwords are the access tokens of cloud providers, which have a few kilobytes. */
@@ -39,9 +37,7 @@ export class PasswordFile {
 
   /** Returns the content without the line break at its end, or why it is not a password. */
   read(): { readonly password: string } | { readonly error: string } {
-    // The password itself may have been written in place of the path.
-    const shown = withoutParts(this.path, secretPartsOf(basename(this.path)));
-    const name = `redis.passwordFile ${shown}`;
+    const name = `redis.passwordFile ${this.path}`;
     try {
       const reading = readSecretText(readTextFile(this.path, MAX_BYTES));
       if ('error' in reading) {

@@ -46,7 +46,7 @@ const PATH_MISTAKES = [
   ['/login,/signup', /several paths/],
   ['/login - /signup', /several paths/],
   ['*.css,*.js', /several paths/],
-  ['//admin/*', /repeated slashes/],
+  ['//admin/*', /repeated slashes.*%2F/],
   ['/a/../admin', /dot segments/],
   ['admin/*', /never has this form/],
 ] as const;
