@@ -37,8 +37,8 @@ const KEYS = [
 /** An alias can nest descriptors or merge keys without end. Real files have only a few levels. */
 const MAX_DEPTH = 200;
 const TOO_DEEP = `keys are nested more than ${MAX_DEPTH} levels deep`;
-/** Enough for 40,000 descriptors with a limit each, and little enough for a heap of 256 MB. */
-const MAX_KEYS = 200_000;
+/** Enough for 20,000 descriptors with a limit each, and little enough for a heap of 256 MB. */
+const MAX_KEYS = 100_000;
 /** A long value counts as an additional key for each of this many characters. */
 const CHARACTERS_PER_KEY = 200;
 

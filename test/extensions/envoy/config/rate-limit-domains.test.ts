@@ -265,7 +265,7 @@ describe('an invalid configuration file', () => {
     const cases: [string, RegExp][] = [
       ['#'.repeat(8 * 1024 * 1024), /larger than 8MiB/],
       ['['.repeat(300_000), /more than 400000 YAML tokens/],
-      [`descriptors:\n  - &a0 { key: k }\n${doubled.join('\n')}`, /more than 200000 keys/],
+      [`descriptors:\n  - &a0 { key: k }\n${doubled.join('\n')}`, /more than 100000 keys/],
       [`metadata: ${'['.repeat(20_000)}${']'.repeat(20_000)}`, /^a\.yaml: /],
     ];
     for (const [text, message] of cases) {
