@@ -30,7 +30,7 @@ describe('the lines of a log', () => {
       (each: string) => Buffer.from(`\uFEFF${each}`, 'utf16le').swap16(),
       (each: string) => gzipSync(Buffer.from(`\uFEFF${each}`, 'utf16le')),
     );
-    const end = fc.constantFrom('\n', '\r\n');
+    const end = fc.constantFrom('\n', '\r\n', '\r');
     const size = fc.integer({ min: 1, max: 20 });
     await fc.assert(
       fc.asyncProperty(text, encode, end, size, async (lines, encode, end, size) => {

@@ -9,6 +9,12 @@ import type { TimedRequest } from '../../../../src/extensions/replay/logs/reques
 import { RequestSorter } from '../../../../src/extensions/replay/logs/request-sorter.ts';
 
 describe('lines', () => {
+  it('end once if a piece ends between CR and LF', () => {
+    const splitter = new LineSplitter();
+    const lines = ['a\r', '\n', '\nb\r', 'c'].flatMap((piece) => splitter.push(piece));
+    assert.deepEqual([...lines, ...splitter.end()], ['a', '', 'b', 'c']);
+  });
+
   it('that are too long are truncated, and the next one is complete', () => {
     const splitter = new LineSplitter();
     const lines: string[] = [];
