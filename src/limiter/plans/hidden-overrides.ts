@@ -134,8 +134,9 @@ function globOf(network: string, reader: KeyReader): string {
 
 /** Looks up the networks around an address, because a limit can have thousands of them. */
 function networkSearch(overrides: readonly Override[]): HidingSearch {
-  const idOf = (network: string): string => `ip=${network}`;
-  const byNetwork = Map.groupBy(overrides, ({ address }) => address && idOf(address.network));
+  const groups = Map.groupBy(overrides, ({ address }) => {
+    return address && groupOf(`ip=${address.network}`, address.before + address.after);
+  });
   const networks = overrides.flatMap(({ address }) => address?.network ?? []);
   const lengths = [...new Set(networks.map((network) => Number(network.split('/')[1])))];
 
@@ -146,8 +147,14 @@ function networkSearch(overrides: readonly Override[]): HidingSearch {
       outer !== undefined &&
       globCovers(outer.before, inner.before) &&
       globCovers(outer.after, inner.after);
-    return [idOf(inner.network), ...networksAround(inner.network, lengths)]
-      .flatMap((id) => byNetwork.get(id) ?? [])
+    return [`ip=${inner.network}`, ...networksAround(inner.network, lengths)]
+      .flatMap((id) => [groupOf(id, inner.before + inner.after), groupOf(id, '*')])
+      .flatMap((group) => groups.get(group) ?? [])
       .find((other) => other.index < index && covers(other));
   };
+}
+
+/** Overrides of one network are compared only if their other parts are equal, or have a `*`. */
+function groupOf(networkId: string, otherParts: string): string {
+  return `${networkId} ${otherParts.includes('*') ? '*' : otherParts}`;
 }

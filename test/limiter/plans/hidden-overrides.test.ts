@@ -34,6 +34,7 @@ const HIDDEN: readonly Pair[] = [
   ['cookie:s', 's:*', 's%3Aa'],
   ['cookie:s', 's%3A*', 's:a*'],
   ['body:user', 'ada', 'ADA'],
+  ['header:user-agent', '*a%7Cb*', 'a|b'],
   ['header:x-api-key', 'abc', hashText('abc')],
   ['header:x-api-key', hashText('abc'), 'header:x-api-key=abc'],
   ['header:authorization', 'sk-*', 'Bearer sk-a'],
@@ -48,6 +49,7 @@ const HIDDEN: readonly Pair[] = [
   ['ip', '2001:db8::/32', '2001:0DB8:1::/48'],
   ['header:k|ip', 'ip=10.0.0.0/8', 'ip=10.0.0.1'],
   ['ip, header:k', '10.0.0.0/8,a*', '10.0.0.1,ab'],
+  ['header:k, ip', 'a,10.0.0.0/8', 'a,10.0.0.1'],
 ];
 
 const REACHABLE: readonly Pair[] = [
