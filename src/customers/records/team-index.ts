@@ -6,37 +6,46 @@ import { teamKey } from './team-id.ts';
 /** The clients of one team by the name of their plan, which is `undefined` if they have none. */
 type Members = Map<string | undefined, Set<string>>;
 
-/** A team with one customer, for which {@link Members} would take more memory than its record. */
-interface SoleMember {
+/** Teams up to this size are lists, because a map and a set take 400 bytes for each team. */
+const MAX_LISTED_MEMBERS = 8;
+
+/** A customer in a small team. */
+interface Member {
   readonly client: string;
   readonly plan: string | undefined;
 }
 
 /** Groups customers by team and plan. An expired customer stays until its record is removed. */
 export class TeamIndex {
-  readonly #teams = new Map<string, Members | SoleMember>();
+  readonly #teams = new Map<string, Members | Member[]>();
 
   /** Adds a customer, if it has a team. */
   add(client: string, { team, plan }: Customer): void {
     if (team === undefined) return;
 
     const key = teamKey(team);
-    const members = this.#membersAt(key);
-    if (members === undefined) {
-      this.#teams.set(key, { client, plan });
+    const known = this.#teams.get(key) ?? [];
+    if (known instanceof Map) {
+      addMember(known, { client, plan });
       return;
     }
 
-    const clients = members.get(plan) ?? new Set();
-    members.set(plan, clients.add(client));
-    this.#teams.set(key, members);
+    const listed = known.concat({ client, plan });
+    this.#teams.set(key, listed.length > MAX_LISTED_MEMBERS ? byPlan(listed) : listed);
   }
 
   /** Removes a customer that was added with this record. */
   remove(client: string, { team, plan }: Customer): void {
     if (team === undefined) return;
 
-    const members = this.#membersAt(teamKey(team));
+    const members = this.#teams.get(teamKey(team));
+    if (Array.isArray(members)) {
+      const others = members.filter((member) => member.client !== client);
+      if (others.length === 0) this.#teams.delete(teamKey(team));
+      else this.#teams.set(teamKey(team), others);
+      return;
+    }
+
     const clients = members?.get(plan);
     clients?.delete(client);
     if (clients?.size === 0) members?.delete(plan);
@@ -50,8 +59,8 @@ export class TeamIndex {
 
   /** Returns the IDs of all members of the team with this name. */
   membersOf(name: string): string[] {
-    const byPlan = this.#membersAt(teamKey(name))?.values() ?? [];
-    return [...byPlan].flatMap((clients) => [...clients]);
+    const groups = this.#membersAt(teamKey(name))?.values() ?? [];
+    return [...groups].flatMap((clients) => [...clients]);
   }
 
   /** Returns the IDs of the members of the team with this name that name no plan of their own. */
@@ -82,7 +91,17 @@ export class TeamIndex {
 
   #membersAt(key: string): Members | undefined {
     const members = this.#teams.get(key);
-    if (members === undefined || members instanceof Map) return members;
-    return new Map([[members.plan, new Set([members.client])]]);
+    return Array.isArray(members) ? byPlan(members) : members;
   }
+}
+
+function byPlan(listed: readonly Member[]): Members {
+  const members: Members = new Map();
+  for (const member of listed) addMember(members, member);
+  return members;
+}
+
+function addMember(members: Members, { client, plan }: Member): void {
+  const clients = members.get(plan) ?? new Set();
+  members.set(plan, clients.add(client));
 }
