@@ -1,7 +1,7 @@
 /** Makes the memory of a log entry predictable, because sorting holds tens of thousands of them. */
 import type { LogEntry } from './log-entry.ts';
 
-/** What a header takes in memory apart from its name and its value, expressed in characters. */
+/** The memory of a header apart from its name and its value, expressed in characters. */
 const HEADER_OVERHEAD = 24;
 
 /**
