@@ -42,6 +42,7 @@ export const THRESHOLDS: Readonly<Record<string, Threshold>> = {
   SluiceLimitNearExhaustion: share(0.5, 'requests whose client has used over 90% of a limit'),
   SluiceCountersEvicted: { default: 0, unit: 'evicted counters per second' },
   SluiceDataNotSaved: { default: 0, unit: 'failed saves in the last 5 minutes' },
+  SluiceRecordsNearLimit: share(0.8, 'their limit that the records use'),
   SluiceReloadFailed: { default: 0, unit: 'failed reloads since the instance started' },
   SluiceConfigurationsDiffer: { default: 1, unit: 'different configurations' },
   // This share does exceed 1, but only after the certificate has expired.

@@ -274,6 +274,21 @@ tests:
               description: Customers, blocks and counts that are not in Redis will not survive a restart. The log and the dashboard show the cause.
       - { eval_time: 25m, alertname: SluiceDataNotSaved, exp_alerts: [] }
 
+  - name: the records are near the limit of one instance, until it is replaced by a larger one
+    interval: 1m
+    input_series:
+      - { series: 'sluice_records_used_ratio{job="sluice",instance="a"}', values: '0.9x15 stale' }
+      - { series: 'sluice_records_used_ratio{job="sluice",instance="b"}', values: '0.45x30' }
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: SluiceRecordsNearLimit
+        exp_alerts:
+          - exp_labels: { severity: warning, job: sluice }
+            exp_annotations:
+              summary: The records of sluice use 90% of their limit
+              description: At 100%, the admin API refuses new customers, teams, overrides and exemptions. Give all instances more memory.
+      - { eval_time: 18m, alertname: SluiceRecordsNearLimit, exp_alerts: [] }
+
   - name: all instances of a release have stopped
     interval: 1m
     input_series:
