@@ -11,7 +11,7 @@ import type { ScopedRequest } from './guard.ts';
 import type { CustomerEntry, CustomerFields, EntryResult, TeamEntry } from './import-entries.ts';
 import { CUSTOMER_FIELDS, TEAM_FIELDS } from './import-entries.ts';
 import type { ImportKeys } from './import-keys.ts';
-import { invalid } from './record-checks.ts';
+import { checkAccents, invalid } from './record-checks.ts';
 import type { Fixes } from './record-warnings.ts';
 import { whyWithoutEffect } from './record-warnings.ts';
 import { checkNewFields } from './routes/customer-routes.ts';
@@ -35,19 +35,21 @@ export interface CheckedEntry<Change> {
   readonly growth?: number;
 }
 
-/** What the check of a customer needs to know about its request. */
+/** What the check of an entry needs to know about its request. */
 export interface ImportContext {
   readonly request: ScopedRequest;
   readonly keys: ImportKeys;
   /** Whether the request names its source, and so confirms that its keys are not labels. */
   readonly hasSource: boolean;
+  /** The teams that the entries so far have named. */
+  readonly teamNames: Set<string>;
   readonly deps: AdminDeps;
 }
 
 /** Checks one customer. Unchanged fields are not checked, so an exported list is always valid. */
 export function checkCustomerEntry(
   entry: CustomerEntry,
-  { request, keys, hasSource, deps }: ImportContext,
+  { request, keys, hasSource, teamNames, deps }: ImportContext,
 ): CheckedEntry<RecordUpdate<Customer>> {
   let client: string | undefined;
   try {
@@ -62,6 +64,7 @@ export function checkCustomerEntry(
 
     if (current === undefined && !hasSource) refuseLabelAsKey(entry, deps);
     checkNewFields(client, withoutNulls(fields), deps);
+    checkAccents(withoutNulls(fields), deps, teamNames);
     const change = updateOf(client, fields, deps);
     requireScopeToLeaveTeam(request, client, change.compute(current), deps);
     return { result, change, growth: deps.recordRoom.growthOf(change.id, value) };
@@ -71,7 +74,10 @@ export function checkCustomerEntry(
 }
 
 /** Checks one team. */
-export function checkTeamEntry(entry: TeamEntry, deps: AdminDeps): CheckedEntry<TeamChange> {
+export function checkTeamEntry(
+  entry: TeamEntry,
+  { teamNames, deps }: ImportContext,
+): CheckedEntry<TeamChange> {
   const { name } = entry;
   const current = deps.records.teamNamed(name);
   const fields = differingFields(entry, current, TEAM_FIELDS);
@@ -84,6 +90,7 @@ export function checkTeamEntry(entry: TeamEntry, deps: AdminDeps): CheckedEntry<
   try {
     const change = { name, fields };
     checkTeamChange(change, deps.config());
+    checkAccents({ team: name }, deps, teamNames);
     return { result, change, growth: deps.recordRoom.growthOf({ kind: 'team', client }, value) };
   } catch (error) {
     return { result: invalidResult(error, entry, undefined) };

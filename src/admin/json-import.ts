@@ -98,7 +98,6 @@ export async function checkImport(
     values.set(client, value);
     clients.set(entry, client);
     labels.add(client, value);
-    if (value.team !== undefined) teams.add(value.team);
   });
   await checkEach((entry) => {
     const client = clients.get(entry);

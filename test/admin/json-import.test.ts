@@ -1,9 +1,12 @@
 /** `PUT /v1/customers` misreads no entry, and names the invalid entries, but never by their key. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
+import { Records } from '../../src/customers/records/records.ts';
 import type { Problem } from '../../src/http/problems/problem-error.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
+import { startAdminOnly } from '../support/instances/admin-server.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
 
 type Shop = Awaited<ReturnType<typeof startShop>>;
@@ -125,10 +128,34 @@ it('a team does not get a second quota by another encoding of its accents', asyn
     shop.admin('POST', '/v1/customers', { key, team });
   assert.equal((await register('a', decomposed)).status, 200);
   assert.equal((await register('b', decomposed)).status, 200);
+  const batch = (body: object) => shop.admin('POST', '/v1/customers/import', body);
+  const [first, second] = ['Möller', 'Möller'.normalize('NFD')];
+  const member = { key: 'd', team: first };
   const replies = [
     await register('c', composed),
     await shop.admin('PUT', '/v1/customers', { customers: { c: { team: composed } } }),
-    await shop.admin('POST', '/v1/customers/import', { customers: [{ key: 'c', team: composed }] }),
+    await shop.admin('PUT', '/v1/customers/c', { team: composed }),
+    await shop.admin('PUT', `/v1/teams/${encodeURIComponent(composed)}`, { plan: 'pro' }),
+    await batch({ customers: [{ key: 'c', team: composed }] }),
+    await batch({ teams: [{ name: composed }] }),
+    await batch({ customers: [member, { key: 'e', team: second }] }),
+    await batch({ teams: [{ name: second }], customers: [member] }),
   ];
   for (const reply of replies) assert.match(reply.text(), /encodes its accents differently/);
+  assert.equal((await batch({ teams: [{ name: first }], customers: [member] })).status, 200);
+});
+
+it('both encodings of a team stay usable if both are stored', async () => {
+  const records = new Records(systemClock);
+  const teams = ['Müller', 'Müller'.normalize('NFD')];
+  records.replica.merge(teams.map((team, i) => [`c:header:x-customer=${i}`, 1, { team }]));
+  await using admin = await startAdminOnly({ records });
+
+  const body = JSON.stringify({
+    teams: teams.map((name) => ({ name, label: 'Mill' })),
+    customers: teams.map((team, i) => ({ key: `new-${i}`, team })),
+  });
+  const headers = { 'content-type': 'application/json' };
+  const reply = await admin.call({ method: 'POST', path: '/v1/customers/import', headers, body });
+  assert.equal(reply.status, 200, reply.text());
 });

@@ -131,8 +131,9 @@ export function importRoutes(app: AdminApp, deps: AdminDeps): void {
     // An outdated record would make a change look unnecessary, or a removed key look new.
     if (!(await deps.records.catchUp())) throw outdatedRecords();
 
-    const context = { request, keys, hasSource: body.source !== undefined, deps };
-    const teams = await checkAll(body.teams, (entry) => checkTeamEntry(entry, deps), deps);
+    const hasSource = body.source !== undefined;
+    const context = { request, keys, hasSource, teamNames: new Set<string>(), deps };
+    const teams = await checkAll(body.teams, (entry) => checkTeamEntry(entry, context), deps);
     const customers = await checkAll(body.customers, (it) => checkCustomerEntry(it, context), deps);
     const results = customers.map(({ result }) => result);
     const growth = [...teams, ...customers].reduce((sum, entry) => sum + (entry.growth ?? 0), 0);

@@ -28,7 +28,7 @@ import {
   routeOptions,
 } from '../record-api.ts';
 import { confirmChanges, entityTagOf, storeChange } from '../record-changes.ts';
-import { invalid } from '../record-checks.ts';
+import { checkAccents, invalid } from '../record-checks.ts';
 import { teamsWithLabel } from '../search/team-search.ts';
 import type { TeamChange } from '../team-changes.ts';
 import { checkTeamChange, teamRemoval, teamUpdates } from '../team-changes.ts';
@@ -138,6 +138,7 @@ async function changeTeam(
   // The response lists keys, which another instance may have added a moment ago.
   await deps.records.catchUp();
   refuseLabelAsName(change.name, deps);
+  checkAccents({ team: change.name }, deps);
 
   const [update] = await teamUpdates([change], deps);
   assert.ok(update !== undefined, 'each change has an update');
