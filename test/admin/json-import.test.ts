@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
+import type { Customer } from '../../src/customers/records/record.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import type { Problem } from '../../src/http/problems/problem-error.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
@@ -148,7 +149,8 @@ it('a team does not get a second quota by another encoding of its accents', asyn
 it('both encodings of a team stay usable if both are stored', async () => {
   const records = new Records(systemClock);
   const teams = ['Müller', 'Müller'.normalize('NFD')];
-  records.replica.merge(teams.map((team, i) => [`c:header:x-customer=${i}`, 1, { team }]));
+  const customers: Customer[] = teams.map((team) => ({ team }));
+  records.replica.merge(customers.map((value, i) => [`c:header:x-customer=${i}`, 1, value]));
   await using admin = await startAdminOnly({ records });
 
   const body = JSON.stringify({

@@ -12,12 +12,17 @@ import { connect } from 'node:tls';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { BoundedCache } from '../../src/base/bounded-cache.ts';
+import { systemClock } from '../../src/base/clock.ts';
+import { silentLogger } from '../../src/base/logger.ts';
 import { CidrSet } from '../../src/base/network/ip-address.ts';
+import { systemRandom } from '../../src/base/random.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { validityOf } from '../../src/config/pem-files.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../src/config/schema/tls.ts';
+import type { Customer } from '../../src/customers/records/record.ts';
 import { Records } from '../../src/customers/records/records.ts';
+import { RedisRecordStore } from '../../src/customers/records/redis-record-store.ts';
 import {
   HELLO,
   numberedFrame,
@@ -28,6 +33,8 @@ import {
 } from '../../src/extensions/peers/transport/frame.ts';
 import { RequestHead } from '../../src/http/http-message.ts';
 import { HpackDecoder, HpackEncoder } from '../../src/http/http2/hpack.ts';
+import { RedisConnection } from '../../src/redis/connections/redis-connection.ts';
+import { redisKeys } from '../../src/redis/redis-keys.ts';
 import { normalizeHost } from '../../src/request/host.ts';
 import { NormalizedRequest } from '../../src/request/normalized-request.ts';
 import { TrustedProxies } from '../../src/request/trusted-proxies.ts';
@@ -45,9 +52,11 @@ import { startTransport } from '../support/conformance/transport.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { startProxyOnly } from '../support/instances/proxy.ts';
 import { network } from '../support/peers/networks.ts';
+import { NO_CREDENTIALS, startRedis } from '../support/servers/redis.ts';
 import { limitSet } from '../support/stand-ins/limit-set.ts';
 import { respondWith, startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
 
@@ -172,6 +181,35 @@ test('100,000 customers need at most 50 MB', () => {
   }
   const used = (usedMemory().heapUsed - before) / 1e6;
   assert.ok(records.size === 100_000 && used < 50, `${used} MB`);
+});
+
+test('records from Redis do not keep the reply from which their ID was cut', async () => {
+  await using redis = await startRedis();
+  const connection = new RedisConnection({
+    address: { host: '127.0.0.1', port: redis.port, database: 0 },
+    access: NO_CREDENTIALS,
+    timeoutMs: PATIENCE_MS,
+    clientName: 'test',
+    clock: systemClock,
+    logger: silentLogger,
+  });
+  await connection.start();
+  const keys = redisKeys('test');
+  const options = { clock: systemClock, random: systemRandom, runner: connection, keys };
+  const [writer, reader] = [new RedisRecordStore(options), new RedisRecordStore(options)];
+  const [count, labelBytes] = [100, 50_000];
+  const value: Customer = { label: 'x'.repeat(labelBytes) };
+  try {
+    for (let i = 0; i < count; i++) await writer.put([{ storedId: `c:jwt:sub=user-${i}`, value }]);
+    const before = usedMemory().heapUsed;
+    while (reader.replica.size < count) await reader.sync();
+    const keptBytes = usedMemory().heapUsed - before;
+
+    assert.ok(keptBytes < 1.5 * count * labelBytes, `${keptBytes} bytes are kept`);
+    assert.equal(reader.replica.digest, writer.replica.digest);
+  } finally {
+    connection.close();
+  }
 });
 
 test('frames of peers use memory for received bytes, not for announced ones', () => {

@@ -1,4 +1,4 @@
-/** Copies the parts of a request that are stored. */
+/** Copies the parts of a request or a reply that are stored. */
 
 /** V8 copies shorter substrings by itself (`SlicedString::kMinLength`). */
 const MIN_SLICE_LENGTH = 13;

@@ -11,6 +11,11 @@ import { denies, shutsOut } from './revocation-rules.ts';
 
 /** The objects of a record, and its entries in the maps of the replica and of `Records`. */
 const RECORD_BYTES = 320;
+/**
+ * Edits are never refused, and add up to 300 bytes for their basis and for new fields. With this
+ * reserve for each record, the heap still has room for requests after all records were edited.
+ */
+const EDIT_RESERVE_BYTES = 100;
 /** The entry of a customer in the index of teams. */
 const MEMBER_BYTES = 100;
 /** One rate of an override, with the policy that is compiled for it. */
@@ -27,6 +32,7 @@ export function bytesOfRecord(storedId: string, value: RecordValue | null): numb
   // The indexes have a second copy of labels and of the names of teams.
   const indexed = bytesOfString(label) + bytesOfString(team) + bytesOfString(name);
   let bytes = RECORD_BYTES + storedId.length + 2 * indexed + bytesOfString(reason);
+  if (value !== null) bytes += EDIT_RESERVE_BYTES;
   if (team !== undefined) bytes += MEMBER_BYTES;
   for (const each of [rate].flat()) bytes += Math.max(RATE_BYTES, bytesOfString(each));
   return bytes;

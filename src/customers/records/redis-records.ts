@@ -1,6 +1,7 @@
 /** The calls of `lua/records.lua`, by which a process reads and writes the records in Redis. */
 import type { Clock } from '../../base/clock.ts';
 import { pagesOf } from '../../base/pages.ts';
+import { detached } from '../../base/text/detached.ts';
 import type { ScriptRunner } from '../../redis/lua-script.ts';
 import { loadScript } from '../../redis/lua-script.ts';
 import type { RedisKeys } from '../../redis/redis-keys.ts';
@@ -257,10 +258,11 @@ export class RedisRecords {
     this.#repairedCount = Number(repairedCount);
     this.#options.onReply(Number(noticeMs), this.#repairedCount);
     const places = Array.from(pagesOf(page, 2), parseCursor);
-    const records = places.map(parseRecord);
+    const parse = (place: Cursor): RecordVersion => parseRecord(place, replica);
+    const records = places.map(parse);
     const mergedCount = replica.merge(records).length;
     // A version that was written back may lie before the cursor, where no page would find it.
-    const conflicts = Array.from(pagesOf(newer, 2), parseCursor).map(parseRecord);
+    const conflicts = Array.from(pagesOf(newer, 2), parseCursor).map(parse);
     replica.merge(conflicts);
 
     for (const record of records) {
@@ -328,7 +330,9 @@ function parseCursor([member = '', score]: readonly string[]): Cursor {
 }
 
 /** Parses a member, which is an ID and JSON. IDs contain no spaces, but JSON can. */
-function parseRecord([version, member]: Cursor): RecordVersion {
-  const [storedId = '', json = 'null'] = member.split(/ (.*)/s, 2);
+function parseRecord([version, member]: Cursor, replica: RecordReplica): RecordVersion {
+  const [id = '', json = 'null'] = member.split(/ (.*)/s, 2);
+  // A substring would keep the whole member in memory. All versions of a record share one copy.
+  const [storedId] = replica.get(id) ?? [detached(id)];
   return [storedId, version, JSON.parse(json)];
 }
