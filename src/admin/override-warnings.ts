@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { HASHED } from '../base/text/key-format.ts';
 import type { Rate } from '../base/vocabulary/rates.ts';
-import { formatRate, parseRate } from '../base/vocabulary/rates.ts';
+import { boundedRates, formatRate, parseRate } from '../base/vocabulary/rates.ts';
 import type { Config, KeySource, LimitConfig } from '../config/config.ts';
 import { customersOf, datedRate, withAlternatives } from '../config/config.ts';
 import type { Exception } from '../config/lower-limits.ts';
@@ -187,7 +187,7 @@ function ratesOfPlan(
   return rates.length === 0 ? limit.rates : rates;
 }
 
-function ratesOfRecord({ rate = [] }: OverrideRecord, limit: LimitConfig): Rate[] {
+function ratesOfRecord({ rate = [] }: OverrideRecord, limit: LimitConfig): readonly Rate[] {
   const parsed = [rate].flat().flatMap((text) => parseRate(text) ?? []);
-  return parsed.map((each) => datedRate(each, limit));
+  return boundedRates(parsed.map((each) => datedRate(each, limit)));
 }

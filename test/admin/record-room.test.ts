@@ -6,12 +6,14 @@ import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { RecordVersion } from '../../src/customers/records/record-format.ts';
 import { Records } from '../../src/customers/records/records.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
+import { request } from '../support/clients/http.ts';
 import { startAdminOnly } from '../support/instances/admin-server.ts';
 import { startShop } from '../support/instances/shop.ts';
 
 const MIB = 1024 ** 2;
 /** About 50 customers. */
-const MAX_BYTES = 20_000;
+const MAX_BYTES = 25_500;
 const OVERRIDE = '/v1/limits/per-client/overrides/192.0.2.7';
 
 async function start() {
@@ -166,4 +168,26 @@ it('an override has at most 100 rates', async () => {
   assert.equal(refused.status, 400);
   assert.match(refused.text(), /more than 100 rates/);
   assert.equal((await shop.admin('PUT', path, { rate: rate.slice(1) })).status, 200);
+});
+
+it('a stored override with more rates keeps its shortest and longest, and is removed', async () => {
+  await using shop = await startShop();
+  const rate = Array.from({ length: 3_000 }, (_, i) => `${1_000 + i}/${i + 1}h`);
+  rate.splice(1_500, 0, '2/1mo');
+  const record = [`o:api:${hashText('abc')}`, 1, { rate }];
+  const entries = [{ kind: 'record', record }];
+  const backup = { version: 1, createdAt: '2020-01-01T00:00:00Z', entries };
+  assert.equal((await shop.admin('POST', '/v1/restore', backup)).status, 200);
+  await shop.admin('PUT', '/v1/customers/abc', {});
+
+  const reply = await request({ port: shop.app.port, headers: { 'x-api-key': 'abc' } });
+  const policies = String(reply.header('ratelimit-policy'));
+  assert.equal(policies.split(', ').length, 100);
+  assert.match(policies, /q=1000;.*q=3999;/);
+  assert.deepEqual([await shop.statusOf('abc'), await shop.statusOf('abc')], [200, 429]);
+  assert.match(shop.app.stdout(), /ignoring some rates of an override/);
+
+  const removed = await shop.admin('DELETE', '/v1/limits/api/overrides/abc');
+  assert.deepEqual(removed.json(), { rate });
+  assert.equal(await shop.statusOf('abc'), 200);
 });

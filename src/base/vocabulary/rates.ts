@@ -78,6 +78,20 @@ export function withCalendar(rate: Rate): Rate | undefined {
 /** The most rates of a limit, a plan or an override. Each request checks a counter for each. */
 export const MAX_RATES = 100;
 
+/**
+ * Returns at most {@link MAX_RATES} rates of a stored list, which no check has bounded. It keeps
+ * the shortest windows, which limit bursts, and the longest windows and the calendar's, which are
+ * the quotas. A single request with 100,000 rates would exhaust the memory of its process.
+ */
+export function boundedRates(rates: readonly Rate[]): readonly Rate[] {
+  if (rates.length <= MAX_RATES) return rates;
+
+  const rankOf = ({ calendar, windowMs }: Rate): number =>
+    calendar === undefined ? windowMs : Number.MAX_SAFE_INTEGER;
+  const sorted = rates.toSorted((a, b) => rankOf(a) - rankOf(b));
+  return [...sorted.slice(0, MAX_RATES / 2), ...sorted.slice(-MAX_RATES / 2)];
+}
+
 /** The error for a list with more than {@link MAX_RATES} rates. */
 export const TOO_MANY_RATES = {
   message: `the list has more than ${MAX_RATES} rates`,
