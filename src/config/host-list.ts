@@ -24,6 +24,11 @@ const MAX_HOSTS = 16_384;
 const MAX_CHARACTERS = 300;
 const LINE = /[^\r\n]*(?:\r\n?|\n)?/g;
 const HINT = 'use one host:port per line, for example 10.1.2.3:7946 or [2001:db8::1]:7946';
+const OTHER_ENCODING: HostListError = {
+  line: 1,
+  message: 'the file is in another encoding, or is compressed',
+  hint: 'save it as UTF-8',
+};
 
 /**
  * Parses a list with one `host:port` per line, IPv6 in brackets, and `#` for comments. Returns
@@ -53,5 +58,8 @@ export function parseHostList(text: string): HostList {
       errors.push({ line, message: message.replaceAll(/[^\x20-\x7e]/g, '?'), hint: HINT });
     }
   }
-  return { addresses: [...addresses], errors };
+
+  // In UTF-16, every second byte is 0, so no line is valid.
+  const isBinary = addresses.size === 0 && text.includes('\0');
+  return { addresses: [...addresses], errors: isBinary ? [OTHER_ENCODING] : errors };
 }

@@ -79,3 +79,24 @@ it('accepts at most 16,384 hosts', () => {
 it('stops reading a file that is something else, such as a log', () => {
   assert.equal(parseHostList('no host\n'.repeat(20_000)).errors.length, 16_385);
 });
+
+it('names the encoding of a list in UTF-16 once, instead of each of its lines', () => {
+  for (const list of ['\uFEFF10.1.2.3:7946\r\n10.1.2.4:7946\r\n', '# peers\nhost:7946\n']) {
+    const littleEndian = Buffer.from(list, 'utf16le');
+    for (const bytes of [littleEndian, Buffer.from(littleEndian).swap16()]) {
+      const message = 'the file is in another encoding, or is compressed';
+      assert.deepEqual(parseHostList(bytes.toString()).errors, [
+        { line: 1, message, hint: 'save it as UTF-8' },
+      ]);
+    }
+  }
+});
+
+it('keeps the hosts around a line of zero bytes, which a crash can leave in a file', () => {
+  const { addresses, errors } = parseHostList('a:1\n\0\0\0\nb:2\n');
+  assert.deepEqual(addresses, ['a:1', 'b:2']);
+  assert.deepEqual(
+    errors.map(({ line }) => line),
+    [2],
+  );
+});
