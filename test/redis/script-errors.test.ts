@@ -29,11 +29,14 @@ for (const [name, script] of Object.entries(SCRIPTS)) {
       await using redis = await startRedis();
       await redis.cli('ACL', 'SETUSER', 'default', '-set');
 
-      const error = storeError(await errorOf(redis, script), 'url', undefined);
+      const reply = await errorOf(redis, script);
+      const error = storeError(reply, 'url', undefined);
 
       assert.equal(error.code, 'SLUICE_STORE_REFUSED', error.message);
       assert.equal(error.kind, 'other-permission');
       assert.match(error.message, /\(NOPERM\): (?:grant \+set,|see \S+ for what to grant)/);
+      // Redis names the command since version 7.2.
+      if (String(reply).includes("'set' command")) assert.match(error.message, /grant \+set,/);
       // An earlier command of the script may have charged a counter.
       assert.equal(wasNotExecuted(error), false);
     });

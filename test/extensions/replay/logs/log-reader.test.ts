@@ -126,6 +126,15 @@ describe('requests in order', () => {
     assert.ok(held > 500 && held < 700, `${held} requests`);
   });
 
+  it('are spread in parts if a second has very long ones, but not in the next second', () => {
+    const long = { ...entry(3_000, true), target: '/'.repeat(60_000) };
+    const next = entry(4_000, true);
+    const { timed } = ordered([...Array<LogEntry>(300).fill(long), next, next], 100);
+
+    const lastMs = timed.map(({ at }) => at).slice(-4);
+    assert.deepEqual(lastMs, [3_996, 3_996, 4_000, 4_500]);
+  });
+
   it('of the same whole second are spread over it, in the order of the log', () => {
     const whole = Array.from({ length: 4 }, () => entry(3_000, true));
     const { timed } = ordered([...whole, entry(3_600), entry(4_000, true)], 100);
