@@ -50,9 +50,15 @@ export async function planInThread(
     // A single-file executable has no files, but contains its program as an asset.
     const program = isSea() ? getAsset('main.cjs', 'utf8') : new URL(import.meta.url);
     const thread = new Worker(program, { eval: isSea(), workerData: task });
-    thread.once('message', resolve);
+    let answer: ReturnType<typeof run> | undefined;
+    thread.once('message', (message) => {
+      answer = message;
+    });
     thread.once('error', reject);
+    // The thread frees its heap when it exits, and applying a large file needs that memory.
     thread.once('exit', (code) => {
+      if (answer !== undefined) return resolve(answer);
+
       const message = `the thread that loads the configuration exited with code ${code}`;
       reject(new SluiceError('SLUICE_WORKER', message));
     });

@@ -32,7 +32,7 @@ test('a file with too many tokens is refused before it is parsed', () => {
     `headers: "${'\\q'.repeat(450_000)}"`,
     `headers: |\n${' a\n'.repeat(450_000)}`,
   ]) {
-    assert.match(errorsOf(text).join('\n'), /^f:[12]:\d+: .* more than 400000 YAML tokens [^\n]*$/);
+    assert.match(errorsOf(text).join('\n'), /^f:[12]:\d+: .* more than 150000 YAML tokens [^\n]*$/);
   }
 });
 
@@ -62,6 +62,11 @@ test('values count each time that a merge key or an alias repeats them', () => {
   }
 });
 
+test('a repeated map counts as several values', () => {
+  const text = `routes: [&route { respond: {} }, ${listOf(9_000, () => '*route')}]`;
+  assert.match(errorsOf(text).join('\n'), /aliases expand to too many values/);
+});
+
 test('one anchor can be merged thousands of times', () => {
   const text = withLimits('{ key: ip, rate: [1/1s, 9/1m] }', 2_000, () => '{ <<: *l0 }');
   assert.deepEqual(errorsOf(text), []);
@@ -80,4 +85,17 @@ test('a geoip file above 1 GiB is refused without being read', async () => {
 
   assert.match(errorsOf(`geoip: ${file}\n${SMALL}`).join(), /it is larger than 1GiB/);
   await assert.rejects(GeoIp.read([]).withFiles([file]), /it is larger than 1GiB/);
+});
+
+test('routes, limits and servers have a common maximum, even if they take few tokens', () => {
+  const withServers = (count: number): string => `
+routes: [{ upstream: app, limits: [{ limit: all, otherwise: { respond: {} } }] }]
+limits: { all: { key: ip, rate: 1/1s } }
+upstreams: { app: { servers: [${listOf(count, (i) => `http://app-${i}`)}] } }`;
+
+  assert.deepEqual(errorsOf(withServers(4_997)), []);
+  assert.match(
+    errorsOf(withServers(4_998)).join('\n'),
+    /^f:2:1: there are 5001 routes, limits and servers in all, but the maximum is 5000 [^\n]*$/,
+  );
 });

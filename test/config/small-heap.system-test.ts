@@ -22,7 +22,7 @@ limits:
 ${overrides.join('')}`;
 }
 
-test('files that are too large are refused, and 30,000 overrides are loaded', async () => {
+test('files that are too large are refused, and 11,000 overrides are loaded', async () => {
   await using gateway = await startAsChildProcess({
     config: configWith(1),
     env: { NODE_OPTIONS: '--max-old-space-size=256' },
@@ -43,12 +43,12 @@ test('files that are too large are refused, and 30,000 overrides are loaded', as
   await replaceFile('', 300_000_000, 'it is larger than 8MiB');
   const tooMany = configWith(100_000);
   await replaceFile(tooMany, tooMany.length, 'YAML tokens');
-  const many = configWith(30_000);
+  const many = configWith(11_000);
   await replaceFile(many, many.length, '"reloaded"');
 
   const response = await request({
     port: gateway.port,
-    headers: { 'x-api-key': 'customer-29999' },
+    headers: { 'x-api-key': 'customer-10999' },
   });
   assert.match(String(response.header('ratelimit-policy')), /q=100;/);
 });

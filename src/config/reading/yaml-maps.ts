@@ -5,13 +5,14 @@ import type { ErrorDescription } from '../config-errors.ts';
 import { shorten } from './reader-messages.ts';
 import type { SettingsSource } from './settings-source.ts';
 import { offsetOf } from './settings-source.ts';
+import { MAX_TOKENS } from './yaml-size.ts';
 
 /**
  * The most keys and values that are read from a source with aliases, counted each time that an
  * alias or a merge key repeats them. It protects against alias bombs. A file cannot reach this
  * number without repetitions, because of its limit on tokens.
  */
-const MAX_EXPANDED = 400_000;
+const MAX_EXPANDED = MAX_TOKENS;
 /** A long string counts as several values, because each use of it is checked and may be copied. */
 const CHARACTERS_PER_VALUE = 100;
 /** A map that is read again counts as several values, because it is filled up with defaults. */
@@ -110,7 +111,9 @@ export class YamlMaps {
   #count(node: Node, path: string): boolean {
     if (this.#source.aliases.size === 0) return true;
 
-    this.#expandedCount += this.#countedMaps.has(node) ? VALUES_PER_REPEATED_MAP : weightOf(node);
+    // A merged map only lends its keys to another map, so it gets no defaults of its own.
+    const isRepeated = this.#mergeDepth === 0 && this.#countedMaps.has(node);
+    this.#expandedCount += isRepeated ? VALUES_PER_REPEATED_MAP : weightOf(node);
     if (isMap(node)) this.#countedMaps.add(node);
     if (this.#expandedCount <= MAX_EXPANDED) return true;
 

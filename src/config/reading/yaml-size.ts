@@ -9,11 +9,12 @@
 import { CST, Lexer } from 'yaml';
 
 /**
- * Enough for 30,000 overrides, or for 10,000 routes with a limit each, and little enough for a
- * heap of 256 MB. It does not grow with the heap, so that `sluice check` gives the same answer on
- * a developer's machine as in a pod.
+ * The most tokens of a configuration, which is enough for 10,000 overrides. A loaded token takes up
+ * to 300 bytes, and during a reload, a heap of 256 MB holds two configurations and the records. The
+ * limit does not grow with the heap, so that `sluice check` gives the same answer on a developer's
+ * machine as in a pod.
  */
-export const MAX_TOKENS = 400_000;
+export const MAX_TOKENS = 150_000;
 
 /** The weight of a comment, a line break, or a run of spaces. */
 const LAYOUT_WEIGHT = 0.2;
@@ -22,8 +23,8 @@ const BRACKET_WEIGHT = 2;
 /** The parser builds a string in double quotes from single characters, which need 32 bytes each. */
 const QUOTED_CHARACTERS_PER_TOKEN = 16;
 
-/** Returns the offset at which `text` exceeds {@link MAX_TOKENS}, or undefined if it does not. */
-export function findTokenPastLimit(text: string): number | undefined {
+/** Returns the offset at which `text` exceeds `maxTokens`, or undefined if it does not. */
+export function findTokenPastLimit(text: string, maxTokens: number): number | undefined {
   let tokens = 0;
   let offset = 0;
   let isInScalar = false;
@@ -35,7 +36,7 @@ export function findTokenPastLimit(text: string): number | undefined {
     if (!isMarker) offset += lexeme.length;
 
     if (!isInScalar) tokens += weightOf(type, lexeme);
-    if (tokens > MAX_TOKENS) return isMarker ? offset : offset - lexeme.length;
+    if (tokens > maxTokens) return isMarker ? offset : offset - lexeme.length;
   }
   return undefined;
 }

@@ -98,7 +98,7 @@ export function yamlSource(text: string, env: Env, errors: ConfigErrorList): Set
 
 /** Returns the content of the only document, or undefined if nothing of it can be read. */
 function parseRoot(text: string, errors: ConfigErrorList): Node | undefined {
-  const tooLargeAt = findTokenPastLimit(text);
+  const tooLargeAt = findTokenPastLimit(text, MAX_TOKENS);
   if (tooLargeAt !== undefined) {
     errors.add(tooLargeAt, '', TOO_MANY_TOKENS);
     return undefined;

@@ -11,7 +11,7 @@ import { isAlias, isMap, isNode, isScalar, isSeq, visit } from 'yaml';
 import { hintForAmbiguous } from '../../../base/ambiguous-numbers.ts';
 import { SluiceError } from '../../../base/errors.ts';
 import { parseDocuments } from '../../../config/reading/yaml-documents.ts';
-import { findTokenPastLimit, MAX_TOKENS } from '../../../config/reading/yaml-size.ts';
+import { findTokenPastLimit } from '../../../config/reading/yaml-size.ts';
 
 /** The known keys. Like envoyproxy/ratelimit, Sluice accepts each key at any level. */
 const KEYS = [
@@ -37,6 +37,8 @@ const KEYS = [
 /** An alias can nest descriptors or merge keys without end. Real files have only a few levels. */
 const MAX_DEPTH = 200;
 const TOO_DEEP = `keys are nested more than ${MAX_DEPTH} levels deep`;
+/** Enough for 13,000 descriptors with a limit each, which is more than a ConfigMap holds. */
+const MAX_FILE_TOKENS = 250_000;
 /** Enough for 20,000 descriptors with a limit each, and little enough for a heap of 256 MB. */
 const MAX_KEYS = 100_000;
 /** A long value counts as an additional key for each of this many characters. */
@@ -171,8 +173,10 @@ class Source {
   constructor(text: string, budget: KeyBudget) {
     this.budget = budget;
     this.#text = text;
-    if (findTokenPastLimit(text) !== undefined) {
-      throw invalid(`it has more than ${MAX_TOKENS} YAML tokens (split it into several files)`);
+    if (findTokenPastLimit(text, MAX_FILE_TOKENS) !== undefined) {
+      throw invalid(
+        `it has more than ${MAX_FILE_TOKENS} YAML tokens (split it into several files)`,
+      );
     }
 
     // The failsafe schema leaves values as they are written, such as 010 and yes.

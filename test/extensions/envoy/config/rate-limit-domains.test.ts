@@ -168,6 +168,31 @@ descriptors:
     assert.deepEqual([limit?.units, limit?.unit], [5, 2]);
   });
 
+  test('takes a key from the first of several merged maps, unless it clears the key', () => {
+    const text = `
+domain: shop
+descriptors:
+  - &first { key: first, value: a }
+  - &second { key: second, value: b }
+  - { <<: [*first, *second], key: merged }
+  - { <<: *first, key: cleared, value: ~ }
+`;
+    const values = read({ 'shop.yaml': text })[0]?.descriptors.map(({ value }) => value);
+    assert.deepEqual(values, ['a', 'b', 'a', '']);
+  });
+
+  test('may have a file that fills a ConfigMap', () => {
+    const descriptors = Array.from(
+      { length: 11_500 },
+      (_, i) =>
+        `  - key: id\n    value: c${i}\n    rate_limit:\n      unit: hour\n      requests_per_unit: 5\n`,
+    );
+    const text = `domain: shop\ndescriptors:\n${descriptors.join('')}`;
+
+    assert.ok(text.length > 1_000_000);
+    assert.equal(read({ 'shop.yaml': text })[0]?.descriptors.length, 11_500);
+  });
+
   test('is a mounted ConfigMap, whose files are links to hidden ones', () => {
     const folder = temporaryFolder('domains');
     mkdirSync(join(folder, '..version'));
@@ -264,7 +289,7 @@ describe('an invalid configuration file', () => {
     );
     const cases: [string, RegExp][] = [
       ['#'.repeat(8 * 1024 * 1024), /larger than 8MiB/],
-      ['['.repeat(300_000), /more than 400000 YAML tokens/],
+      ['['.repeat(300_000), /more than 250000 YAML tokens/],
       [`descriptors:\n  - &a0 { key: k }\n${doubled.join('\n')}`, /more than 100000 keys/],
       [`metadata: ${'['.repeat(20_000)}${']'.repeat(20_000)}`, /^a\.yaml: /],
     ];
