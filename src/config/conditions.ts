@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import type { ParseResult } from './addresses.ts';
 import type { FileEntry } from './file-entries.ts';
 import { filesIn, withoutFiles } from './file-entries.ts';
+import { readWrittenKeyPart } from './key-parts.ts';
 import type { KeySource } from './key-sources.ts';
 import { readSource, SOURCE_NOTATIONS } from './key-sources.ts';
 
@@ -51,9 +52,19 @@ export function readConditionField(text: string): ParseResult<KeySource> {
     );
   }
 
-  const source = readSource(text.trim());
-  if (typeof source === 'string')
+  if (typeof readSource(text.trim()) === 'string')
     return invalid('this is not a request field that a condition can match', FIELD_HINT);
+
+  const part = readWrittenKeyPart(text);
+  if ('error' in part) {
+    return invalid(
+      'this name has several fields',
+      'give each field an entry of its own; write %2C for a comma and %20 for a space in a name',
+    );
+  }
+
+  const [source] = part.value;
+  assert(source !== undefined, 'a valid part has a source');
   if (source.kind !== 'route') return { value: source };
   return invalid(
     'a condition cannot match on the route',

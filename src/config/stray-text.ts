@@ -5,7 +5,7 @@
  *
  * Only new input is checked. Stored records are read without these checks.
  */
-import type { ClientPattern } from './key-sources.ts';
+import type { ClientPattern, KeySource } from './key-sources.ts';
 import { formatSource, isCredential, readBlockedClient } from './key-sources.ts';
 import { isPlaceholder } from './secrets.ts';
 import type { ListingError } from './user-agent-patterns.ts';
@@ -13,22 +13,29 @@ import { isUserAgentPattern } from './user-agent-patterns.ts';
 
 /** Matches no format character within a word, because some scripts need it there. */
 const PADDING = /^[\s\p{Cf}]|[\r\n]|[\s\p{Cf}]$/u;
-const QUOTED = /^["'“‘].+["'”’]$/;
-/** Matches a regular expression or a map of nginx, but not a version such as `Chrome/120.*`. */
-const REGULAR_EXPRESSION = /^(?:\.\*|[~^]|\(\?i\))|\|/;
+const QUOTED = /^(?:".+"|'.+'|“.+”|‘.+’)$/;
+/** Matches the start of a regular expression, or of an entry in a map of nginx. */
+const START_OF_REGEX = /^(?:\.\*|[~^]|\(\?i\))/;
+/** Matches `curl.*`, but neither `Chrome/120.*` nor `com.example.*`. */
+const NAME_AND_ANY_TEXT = /^[\w-]*[a-z]\.\*/i;
+/** Matches `GPTBot|ClaudeBot`, but not the user agent of an app, such as `Shop|2.1|iOS`. */
+const ALTERNATIVE_NAMES = /^\(?[a-z][\w -]*(?:\|[a-z][\w -]*)+\)?$/i;
+/** Matches `key1, key2`, but not a scheme with parameters, such as `Digest a=1, b=2`. */
+const LIST_OF_KEYS = /^[^\s,]+, /;
 /** Matches each word after the first one, and the separator in front of it. */
 const LATER_WORDS = /([\s,])([^\s,]+)/g;
 
 /** Returns why no request has the value of a client, or `undefined` if nothing is wrong. */
 export function strayTextErrorOf(client: ClientPattern): ListingError | undefined {
   const { source, value } = client;
+  const key = isCredential(source) ? value.replace(/^Bearer +/i, '') : undefined;
   if (PADDING.test(value)) {
     return {
       message: 'the value has white space around it, a line break or an invisible character',
       hint: 'remove it, or percent-encode it if it belongs to the value, such as %20 for a space',
     };
   }
-  if (hasSecondClient(client)) {
+  if (hasSecondClient(client) || (key !== undefined && LIST_OF_KEYS.test(key))) {
     return {
       message: 'the value contains several clients',
       hint:
@@ -42,21 +49,21 @@ export function strayTextErrorOf(client: ClientPattern): ListingError | undefine
       hint: 'give each pattern an entry of its own, or write %2C for a comma that belongs to it',
     };
   }
-  if (isUserAgentPattern(client) && REGULAR_EXPRESSION.test(value)) {
+  if (isUserAgent(source) && isRegularExpression(value)) {
     return {
       message: 'the value looks like a regular expression, but only * has a special meaning',
       hint:
-        'write one pattern such as *GPTBot* for each user agent; percent-encode a literal ' +
-        'character, such as %7C for |',
+        'write one pattern such as *GPTBot* for each user agent; in a pattern, percent-encode ' +
+        'a literal character, such as %7C for | or %2E for a dot',
     };
   }
-  if (QUOTED.test(value) && !mayHaveQuotes(client)) {
+  if (QUOTED.test(key ?? value) && !mayHaveQuotes(client)) {
     return {
       message: 'the quotes around the value would be a part of it',
-      hint: 'remove them, or put them around the whole entry',
+      hint: 'remove them, or put them around the whole entry; if a key has them, use its hash',
     };
   }
-  if (isCredential(source) && isPlaceholder(value)) {
+  if (key !== undefined && isPlaceholder(key)) {
     return {
       message: 'the key is a placeholder that has not been replaced',
       hint: `write the key, or \${NAME} in a configuration file; if this is the key, use its hash`,
@@ -65,14 +72,24 @@ export function strayTextErrorOf(client: ClientPattern): ListingError | undefine
   return undefined;
 }
 
+function isUserAgent(source: KeySource): boolean {
+  return formatSource(source) === 'header:user-agent';
+}
+
+function isRegularExpression(userAgent: string): boolean {
+  if (userAgent.includes('*') && userAgent.includes('|')) return true;
+  return [START_OF_REGEX, NAME_AND_ANY_TEXT, ALTERNATIVE_NAMES].some((form) =>
+    form.test(userAgent),
+  );
+}
+
 /** YAML joins an entry without its dash to the previous entry, with a space in between. */
 function hasSecondClient({ source, value }: ClientPattern): boolean {
-  const isUserAgent = formatSource(source) === 'header:user-agent';
   return Array.from(value.matchAll(LATER_WORDS)).some(({ 1: separator, 2: word = '', index }) => {
     if (word.includes('=')) return 'value' in readBlockedClient(word);
 
     // A version such as 120.0.0.0 looks like an address, and so does `::`.
-    const mayBeVersion = isUserAgent && value[index - 1] !== '*';
+    const mayBeVersion = isUserAgent(source) && value[index - 1] !== '*';
     const mayBeAddress = separator !== ',' && /\d/.test(word) && !mayBeVersion;
     return mayBeAddress && 'value' in readBlockedClient(word);
   });

@@ -119,10 +119,12 @@ const CLIENTS: Kind = {
     [`${API_KEY}%20`, idOfApiKey(`${SECRET}%20`)],
     [`header:authorization=Bearer ${SECRET}`, idOfApiKey(SECRET)],
     ['header:x-api-key=c2VjcmV0==', idOfApiKey('c2VjcmV0%3D%3D')],
+    [`header:x-api-key='${SECRET}"`, idOfApiKey(`'${SECRET}"`)],
     ['ip=203.0.113.7\n', 'ip=203.0.113.7'],
     ['jwt:sub=Acme :: EU, Inc', 'jwt:sub=Acme%20::%20EU%2C%20Inc'],
     ['jwt:sub=Office%2010.0.0.1', 'jwt:sub=Office%2010.0.0.1'],
     ['header:if-match="a"', `header:if-match=${hashText('"a"')}`],
+    ['header:user-agent=Shop|2.1|iOS', `header:user-agent=${hashText('Shop|2.1|iOS')}`],
     ['header:user-agent=Edge 120.0.0.0', `header:user-agent=${hashText('Edge%20120.0.0.0')}`],
   ],
   bad: [
@@ -134,8 +136,11 @@ const CLIENTS: Kind = {
     [`${API_KEY} - jwt:sub=42`, /several clients/],
     [`${API_KEY},jwt:sub=42`, /several clients/],
     [`${API_KEY} 203.0.113.0/24`, /several clients/],
-    [`header:x-api-key="${SECRET}"`, /quotes/],
+    [`${API_KEY}, other-key`, /several clients/],
+    [`header:x-api-key="${SECRET}"`, /quotes.*hash/],
+    [`header:authorization=Bearer '${SECRET}'`, /quotes/],
     ['header:x-api-key=$(LEAKED_KEY)', /placeholder/],
+    ['header:authorization=Bearer $LEAKED_KEY', /placeholder/],
     [`query:key:${SECRET}==`, /does not identify a client|source=value/],
   ],
 };
@@ -158,15 +163,25 @@ const USER_AGENT_PATTERNS: Kind = {
       ),
     ),
   },
-  good: ['*GPTBot*', '*Foo - Bar*', '*Bot, like*', 'Bot/1.*', '*a%7Cb*', '*Bot 1.2.3.4*'].map(
-    (pattern) => [pattern, `header:user-agent=${pattern}`],
-  ),
+  good: [
+    '*GPTBot*',
+    '*Foo - Bar*',
+    '*Bot, like*',
+    'Bot/1.*',
+    'com.example.*',
+    '*a%7Cb*',
+    '*Bot 1.2.3.4*',
+  ].map((pattern) => [pattern, `header:user-agent=${pattern}`]),
   bad: [
     [' *GPTBot*', /white space/],
     ['*GPTBot*, *ClaudeBot*', /several patterns/],
     ['*GPTBot* header:user-agent=*ClaudeBot*', /several clients/],
     ['*GPTBot* 203.0.113.7', /several clients/],
     ['.*GPTBot.*', /regular expression/],
+    ['python-requests.*', /regular expression/],
+    ['GPTBot|ClaudeBot', /regular expression/],
+    ['(GPTBot|Sogou web spider)', /regular expression/],
+    ['^curl', /regular expression/],
     ['*(GPTBot|ClaudeBot)*', /regular expression.*%7C/],
     ['"*GPTBot*"', /quotes/],
   ],
@@ -241,6 +256,25 @@ const KEY_PARTS: Kind = {
   entrances: fileEntrances((customers) => ({ customers }), formatCustomers),
   good: [['query:api_key | header:x-api-key', 'query:api_key|header:x-api-key']],
   bad: [['query:api_key, header:x-api-key', /several parts.*\|/]],
+};
+
+const formatField = (config: Config): string =>
+  formatPart(limitOf(config).match[0]?.[0]?.part ?? []);
+
+const CONDITION_FIELDS: Kind = {
+  entrances: {
+    'the file': (field) =>
+      inGateway(saveConfig(withLimit({ match: { [field]: '*' } })), {}, formatField),
+    'the library': (field) => inLibrary({ rate: '100/1m', match: { [field]: '*' } }, formatField),
+  },
+  good: [
+    ['body:first name', 'body:first name'],
+    ['query:a%2Cb', 'query:a,b'],
+  ],
+  bad: [
+    [`query:${SECRET}, query:b`, /several fields.*%2C/],
+    ['body:username ip', /several fields.*%20/],
+  ],
 };
 
 const formatProxies = ({ trustedProxies }: Config): string => trustedProxies.join();
@@ -430,6 +464,7 @@ export const KINDS: Readonly<Record<string, Kind>> = {
   'the key of an override': OVERRIDE_KEYS,
   'the key of a limit': KEYS,
   'one part of a key': KEY_PARTS,
+  'the field of a condition': CONDITION_FIELDS,
   'a network that gets trust': TRUSTED_NETWORKS,
   'a pattern for a path': PATH_PATTERNS,
   'a rate': RATES,

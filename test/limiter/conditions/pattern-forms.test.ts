@@ -136,6 +136,24 @@ for (const [setting, limitWith] of Object.entries(SETTINGS)) {
   });
 }
 
+describe('an override whose * stands for several parts of the key', () => {
+  const errorsFor = (key: string): string => {
+    const overrides = [{ key, deny: true }];
+    return errorsOf(configWith({ key: ['path', 'method', 'ip'], rate: '100/1m', overrides }));
+  };
+
+  it('is refused if it has a path in another notation', () => {
+    assert.match(errorsFor('/admin/.*'), /not a regular expression/);
+    assert.match(errorsFor('/users/:id,*'), /no special meaning/);
+  });
+
+  it('may have any other path, and may start with another part', () => {
+    for (const key of ['/admin/*', '/users/%3Aid,*', '*,2001:db8::1']) {
+      assert.equal(errorsFor(key), '', key);
+    }
+  });
+});
+
 describe('the path of a route', () => {
   const routeFor = (path: string) => ({ routes: [{ match: { path }, respond: {} }] });
 
