@@ -104,7 +104,7 @@ function textSearch(overrides: readonly Override[], reader: KeyReader): HidingSe
     const glob = address
       ? address.before + globOf(address.network, reader) + address.after
       : pattern;
-    const first = lookUp(mostGeneralKeyOf(glob)).certain;
+    const first = lookUp(mostGeneralKeyOf(glob, reader)).certain;
     if (first === undefined || first.index >= index) return undefined;
 
     // A `*` can stand for another scheme, or for another source of the key.
@@ -114,9 +114,11 @@ function textSearch(overrides: readonly Override[], reader: KeyReader): HidingSe
 }
 
 /** Returns a key that a pattern matches only if it matches all keys of the glob. */
-function mostGeneralKeyOf(glob: string): string {
-  const withoutScheme = namesBearer(glob) ? glob.replace('Bearer%20', '') : glob;
-  return withoutScheme.replaceAll('*', ANY_TEXT).replaceAll(LITERAL_STAR, '*');
+function mostGeneralKeyOf(glob: string, reader: KeyReader): string {
+  // The keys of `Authorization` lack the scheme, but the keys of other headers keep it.
+  const bare = glob.replace('Bearer%20', '');
+  const key = namesBearer(glob) && reader.withBearer(bare) !== bare ? bare : glob;
+  return key.replaceAll('*', ANY_TEXT).replaceAll(LITERAL_STAR, '*');
 }
 
 /** Returns a glob that matches the keys of all addresses in a network, such as `10.1.*`. */
