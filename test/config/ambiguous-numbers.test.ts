@@ -89,6 +89,10 @@ describe('a number with a dot before three digits', () => {
     assert.equal(refusal.status, 400);
     assert.match(await refusal.text(), /burst is ambiguous.*write 1000 or 1/);
     assert.equal((await put(override, '{ "rate": "10/1h", "burst": 10.0 }')).status, 200);
+    for (const field of ['max', 'units']) {
+      const reply = await put(override, `{ "${field}": 2.000 }`);
+      assert.match(await reply.text(), new RegExp(`${field} is ambiguous`));
+    }
     const customer = JSON.stringify({ label: '"max": 1.000' });
     assert.equal((await put('customers/key', customer)).status, 200);
   });

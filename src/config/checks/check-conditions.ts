@@ -14,7 +14,7 @@ import type { LimitShape, RouteShape } from '../schema/shapes.ts';
 import { isSecretSource } from './check-key-settings.ts';
 import { patternMismatchOf } from './check-override-keys.ts';
 import { checkPresence } from './check-tls.ts';
-import { hasTrailingSlash, warnOfTrailingSlash } from './check-trailing-slash.ts';
+import { hasExactPaths, hasTrailingSlash, warnOfTrailingSlash } from './check-trailing-slash.ts';
 import { mismatchInForm, mismatchInText } from './pattern-forms.ts';
 import { placedEntriesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -78,9 +78,7 @@ function checkEntries(
 /** Checks only `match`, because `except` compares the path as it was sent, with its slash. */
 function checkTrailingSlashes(limit: LimitShape, context: ValidationContext): void {
   const { file, places, routeIndex } = context;
-  const isExact = ({ upstream }: RouteShape): boolean =>
-    upstream !== undefined && file.upstreams.get(upstream)?.paths === 'exact';
-  if (routeIndex.applying(limit.name).every(isExact)) return;
+  if (routeIndex.applying(limit.name).every((route) => hasExactPaths(route, file))) return;
 
   for (const { path, part, values } of placedEntriesOf(limit, 'match', places)) {
     if (formatPart(part) !== 'path') continue;

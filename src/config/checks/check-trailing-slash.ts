@@ -1,6 +1,12 @@
 /** Finds paths such as `/api/`, which are a prefix in nginx, but only one path in Sluice. */
+import type { FileShape, RouteShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { warner } from './validation-context.ts';
+
+/** Whether a route distinguishes paths by their case and by a trailing slash. */
+export function hasExactPaths({ upstream }: RouteShape, file: FileShape): boolean {
+  return upstream !== undefined && file.upstreams.get(upstream)?.paths === 'exact';
+}
 
 /** Whether a pattern is one path with a trailing slash. The root path has no other spelling. */
 export function hasTrailingSlash(pattern: string): boolean {

@@ -33,7 +33,7 @@ const VALUE_FORMS: ReadonlyMap<string, { readonly pattern: RegExp; readonly exam
 const ANY_TEXT_OF_REGEX = /^(?!\*).*?(?:\/\.\*|(?<!\*)\.\*(?![\w.-]))/s;
 /** Matches a repeated slash or a dot segment. Sluice removes both before it compares a path. */
 const NOT_NORMALIZED = /^(?=\/).*?\/(?:\/|\.\.?(?:\/|$))/s;
-/** Matches the start of an ID, or of the address that stands in for a missing key: `ip=`. */
+/** Matches the source at the start of an ID, as in `host=example.com`. */
 const TAGGED = /^[a-z]+=/;
 /** Matches an empty label, as in `.example.com`, `.*.example.com` or `example.com.`. */
 const EMPTY_LABEL = /^\.|\.\.|\.$/;

@@ -123,6 +123,7 @@ const CLIENTS: Kind = {
     ['ip=203.0.113.7\n', 'ip=203.0.113.7'],
     ['jwt:sub=Acme :: EU, Inc', 'jwt:sub=Acme%20::%20EU%2C%20Inc'],
     ['jwt:sub=Office%2010.0.0.1', 'jwt:sub=Office%2010.0.0.1'],
+    ['jwt:sub=office,10.0.0.1', 'jwt:sub=office%2C10.0.0.1'],
     ['header:if-match="a"', `header:if-match=${hashText('"a"')}`],
     ['header:user-agent=Shop|2.1|iOS', `header:user-agent=${hashText('Shop|2.1|iOS')}`],
     ['header:user-agent=Edge 120.0.0.0', `header:user-agent=${hashText('Edge%20120.0.0.0')}`],
@@ -309,6 +310,16 @@ const TRUSTED_NETWORKS: Kind = {
   ],
 };
 
+/** Published lists have networks with host bits, and their users cannot correct them. */
+const LISTED_NETWORKS: Kind = {
+  entrances: {
+    'a file in block': addressFileEntrance((entry) => ({ block: [entry] })),
+    'a file in match': addressFileEntrance((entry) => withLimit({ match: { ip: entry } })),
+  },
+  good: ['8.1.2.3/8', '8.1.2.0/24 ; SBL1'].map((line) => [line, line]),
+  bad: [['8.1.2.3;8.1.2.4', /several addresses/]],
+};
+
 /** The entrance that sets one field of an override. `toJson` gives the JSON of its value. */
 function overrideEntrance(
   limit: string,
@@ -466,6 +477,7 @@ export const KINDS: Readonly<Record<string, Kind>> = {
   'one part of a key': KEY_PARTS,
   'the field of a condition': CONDITION_FIELDS,
   'a network that gets trust': TRUSTED_NETWORKS,
+  'a network in a list that gives no trust': LISTED_NETWORKS,
   'a pattern for a path': PATH_PATTERNS,
   'a rate': RATES,
   'a budget': BUDGETS,

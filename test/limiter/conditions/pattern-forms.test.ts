@@ -154,6 +154,28 @@ describe('an override whose * stands for several parts of the key', () => {
   });
 });
 
+describe('an override for a path with upper case or a trailing slash', () => {
+  const patterns = ['/Admin/*', '/admin/'];
+
+  it('is refused if keys have neither', () => {
+    for (const pattern of patterns) {
+      const errors = errorsOf(configWith(SETTINGS.overrides('path', [pattern])));
+      assert.match(errors, /lower case.*paths: exact/, pattern);
+    }
+  });
+
+  it('applies if the upstream has exact paths', async () => {
+    await using app = await startInProcess({
+      upstreams: { app: { servers: ['http://127.0.0.1:1'], paths: 'exact' } },
+      routes: [{ upstream: 'app', limits: ['a'] }],
+      limits: { a: SETTINGS.overrides('path', patterns) },
+    });
+    for (const path of ['/Admin/users', '/admin/']) {
+      assert.equal((await request({ port: app.port, path })).status, 403, path);
+    }
+  });
+});
+
 describe('the path of a route', () => {
   const routeFor = (path: string) => ({ routes: [{ match: { path }, respond: {} }] });
 

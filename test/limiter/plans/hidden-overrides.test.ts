@@ -34,7 +34,7 @@ const HIDDEN: readonly Pair[] = [
   ['cookie:s', 's:*', 's%3Aa'],
   ['cookie:s', 's%3A*', 's:a*'],
   ['body:user', 'ada', 'ADA'],
-  ['header:user-agent', '*a%7Cb*', 'a|b'],
+  ['header:user-agent', '*a%7C1*', 'a|1'],
   ['header:x-api-key', 'abc', hashText('abc')],
   ['header:x-api-key', hashText('abc'), 'header:x-api-key=abc'],
   ['header:authorization', 'sk-*', 'Bearer sk-a'],
