@@ -56,7 +56,7 @@ function configFor(upstream: string, issuer: Issuer): object {
     };
     for (const [name, limit] of Object.entries(own)) limits[`${group}-${name}`] = limit;
     const names = Object.keys(own).map((name) => `${group}-${name}`);
-    return { match: { path: `/${group}/*` }, upstream: 'api', limits: names };
+    return { name: group, match: { path: `/${group}/*` }, upstream: 'api', limits: names };
   });
   return {
     jwt: issuer.jwt,

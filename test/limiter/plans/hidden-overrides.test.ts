@@ -70,6 +70,7 @@ const REACHABLE: readonly Pair[] = [
   ['ip', '::/1', '10.0.0.1'],
   ['header:k|ip', '10.*', 'ip=10.0.0.1'],
   ['ip, header:k', '10.0.0.0/8,a', '10.0.0.1,b'],
+  ['ip, header:k', '10.0.0.0/8,a*', '10.0.0.1,b'],
 ];
 
 it('an override is refused if it can never apply', () => {
