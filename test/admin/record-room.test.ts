@@ -51,7 +51,11 @@ function tooMany(prefix: string, value: object | null = {}): RecordVersion[] {
 describe('the size of the records', () => {
   it('stops imports before it stops signups, and a removal makes room', async () => {
     await using admin = await start();
-    assert.equal(await admin.statusOf('PUT', '/v1/customers', importOf(keys(40))), 200);
+    assert.equal(await admin.statusOf('POST', '/v1/customers', { key: 'key-0' }), 200);
+    assert.deepEqual(admin.warnings, []);
+    // A key with two spellings needs room only once.
+    const twice = [...keys(40), ...keys(40, 'header:x-customer=key')];
+    assert.equal(await admin.statusOf('PUT', '/v1/customers', importOf(twice)), 200);
     const refused = await admin.call('PUT', '/v1/customers', importOf(keys(50)));
     assert.equal(refused.status, 507);
     assert.match(refused.text(), /limit for imports.*more memory/);
@@ -158,6 +162,14 @@ describe('the size of the records', () => {
     // A supervisor has a large heap, but its workers get only half of their part of the memory.
     assert.equal(boundOf(1_024, 2_048), 220);
   });
+});
+
+it('an instance exports the share of the bound that its records use', async () => {
+  await using shop = await startShop();
+  await shop.admin('PUT', '/v1/customers/abc', {});
+  const metrics = (await shop.admin('GET', '/metrics')).text();
+  const [, share] = /^sluice_records_used_ratio (.+)$/m.exec(metrics) ?? [];
+  assert.ok(Number(share) > 0 && Number(share) < 0.001, share);
 });
 
 it('an override has at most 100 rates', async () => {
