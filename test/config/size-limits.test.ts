@@ -99,3 +99,14 @@ upstreams: { app: { servers: [${listOf(count, (i) => `http://app-${i}`)}] } }`;
     /^f:2:1: there are 5001 routes, limits and servers in all, but the maximum is 5000 [^\n]*$/,
   );
 });
+
+test('limits have a lower maximum of their own', () => {
+  const withAliases = (count: number): string =>
+    withLimits('{ key: ip, rate: 1/1s }', count, () => '{ <<: *l0 }');
+
+  assert.deepEqual(errorsOf(withAliases(2_499)), []);
+  assert.match(
+    errorsOf(withAliases(2_500)).join('\n'),
+    /^f:2:1: there are 2501 limits, but the maximum is 2500 [^\n]*$/,
+  );
+});

@@ -30,16 +30,11 @@ import { checkRoute } from './check-route.ts';
 import { checkRouteNames } from './check-route-names.ts';
 import { checkRouteOrder } from './check-route-order.ts';
 import { checkEtcd, checkPeers, checkRedis, checkSharing, requireBlock } from './check-sharing.ts';
+import { checkSize } from './check-size.ts';
 import { checkListenerTls, checkPresence, checkTlsFiles, checkUpstreamTls } from './check-tls.ts';
 import { checkWaiting } from './check-waiting.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
-
-/**
- * The most routes, limits and servers together. Each needs several kilobytes for its compiled form
- * and its metrics, although it can be written in a few YAML tokens.
- */
-const MAX_PARTS = 5_000;
 
 /** Runs all checks, which add their findings to the errors and warnings of the context. */
 export function checkSemantics(context: ValidationContext): void {
@@ -94,20 +89,6 @@ export function checkSemantics(context: ValidationContext): void {
     checkSharing(limit, path, context);
     checkDurability(limit, path, context);
   }
-}
-
-/** Reports a configuration that is too large to reload. Returns whether its size is allowed. */
-function checkSize(context: ValidationContext): boolean {
-  const { file } = context;
-  const servers = [...file.upstreams.values()].flatMap((upstream) => upstream.servers);
-  const count = writtenRoutes(file).length + file.limits.size + servers.length;
-  if (count <= MAX_PARTS) return true;
-
-  const found = `there are ${count} routes, limits and servers in all`;
-  const message = `${found}, but the maximum is ${MAX_PARTS}`;
-  const hint = 'give one route a list of paths or hosts, and one limit a key with route or host';
-  reporter(context, 'too-large').atValue('', message, hint);
-  return false;
 }
 
 /** Reports limits that need a key and have none. Returns whether other checks can rely on keys. */
