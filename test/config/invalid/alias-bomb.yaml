@@ -1,4 +1,4 @@
-# expect: 4:12: aliases expand to too many values (repeat less, or set overrides and customers with the admin API)
+# expect: 4:10: aliases expand to too many values (repeat less, or set overrides and customers with the admin API)
 server:
   <<:
     - &a { headersTimeout: 1s }
