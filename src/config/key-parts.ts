@@ -1,19 +1,22 @@
 /**
  * Reads the parts of keys in settings. The name of a query parameter, a field or a claim can have
  * any character, so `body:username, ip` would be one valid name, which no request has. Settings
- * therefore write such a name with `%2C` and `%20`. The IDs of stored records have no such escapes,
- * and are read by `readKeyPart` alone.
+ * therefore write such a name with escapes such as `%2C`. The IDs of stored records have no such
+ * escapes, and are read by `readKeyPart` alone.
  */
 import type { ParseResult } from './addresses.ts';
 import type { KeySource } from './key-sources.ts';
-import { readKeyPart, readSource } from './key-sources.ts';
+import { readKeyPart, readSource, SOURCE_PATTERN } from './key-sources.ts';
 
 /** Separates the parts of a key that is written as one string. */
 export const PART_SEPARATOR = ',';
 
 /** Matches what people put between two parts. YAML puts a space there if a dash is missing. */
 const JOINERS = /[\s+&;]+/;
-const ESCAPED_SEPARATOR = /%2[0C]/gi;
+/** Matches a source after a slash or a colon, as in `username/ip`. */
+const APPENDED_SOURCE = new RegExp(`[/:](?:${SOURCE_PATTERN})$`);
+const ESCAPED_SEPARATOR = /%(?:2[0CF]|3A)/gi;
+const COMMA_HINT = 'use a comma between the parts of a key, or | between alternatives';
 
 /** Reads one part of a key, and refuses a name that continues with another part. */
 export function readWrittenKeyPart(text: string): ParseResult<readonly KeySource[]> {
@@ -23,17 +26,31 @@ export function readWrittenKeyPart(text: string): ParseResult<readonly KeySource
   }
 
   const part = readKeyPart(text);
-  if ('error' in part) return part;
+  if ('error' in part) return isListOfSources(text) ? severalParts(text, COMMA_HINT) : part;
   if (!part.value.some(continuesWithSource)) return { value: part.value.map(withDecodedName) };
 
-  const hint = 'use a comma between the parts of a key, or | between alternatives';
-  return severalParts(text, `${hint}; write %20 for a space in a name`);
+  const escapes = 'in a name, write %20 for a space, %2F for a slash and %3A for a colon';
+  return severalParts(text, `${COMMA_HINT}; ${escapes}`);
+}
+
+/** Recognizes `ip body:username`, which is not a misspelling of `body:username`. */
+function isListOfSources(text: string): boolean {
+  const words = text.split(JOINERS).flatMap((word) => word.split('/'));
+  return words.length > 1 && words.every(isSource);
+}
+
+function isSource(word: string): boolean {
+  return typeof readSource(word) === 'object';
 }
 
 function continuesWithSource(source: KeySource): boolean {
   if (!('name' in source)) return false;
   const [, ...laterWords] = source.name.split(JOINERS);
-  return laterWords.some((word) => typeof readSource(word) === 'object');
+  if (laterWords.some(isSource)) return true;
+
+  // Claims have namespaces, as in `custom:country` and `https://example.com/ip`.
+  const mayHaveNamespace = source.kind === 'jwt' && !/^sub[/:]/.test(source.name);
+  return !mayHaveNamespace && APPENDED_SOURCE.test(source.name);
 }
 
 /** The name of a header or a cookie has neither spaces nor commas, but it can contain `%`. */

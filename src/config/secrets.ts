@@ -3,7 +3,8 @@
  * contain a part of a secret.
  *
  * A placeholder that no program has replaced, such as `$(ADMIN_TOKEN)`, would work as a secret that
- * anybody can guess, and no failure would reveal that. It is therefore an error.
+ * anybody can guess, and no failure would reveal that. It is therefore an error. So is a reference
+ * to the secret, such as the path of its file.
  */
 import type { ParseResult, RedisUrl } from './addresses.ts';
 import { readRedisUrl } from './addresses.ts';
@@ -32,9 +33,26 @@ const PLACEHOLDERS: readonly RegExp[] = [
   /^<(?:[A-Za-z][\w .-]*|%.+%)>$/,
 ];
 
-/** Returns whether a whole text is a placeholder in the notation of some program. */
+/** The ways in which other programs name the file or the variable that contains a secret. */
+const REFERENCES: readonly RegExp[] = [
+  // Base64 can start with a slash, too, so a path needs a well-known folder or lower-case names.
+  /^\/(?:run|var|etc|mnt|opt|srv|tmp|home|vault|secrets?)\/[\w./-]+$/,
+  /^(?:\/[a-z_.][a-z\d_.-]*){2,}$/,
+  // `./token`, `~/token`, curl's `@/path`, and Caddy's `{file./path}`
+  /^(?:(?:@?(?:\.\.?|~)|@)\/[\w./-]+|\{file\.[\w./-]+\})$/,
+  // `file:/path`, `env:NAME`, `env://NAME`
+  /^(?:file|env):[\w./~-]+$/i,
+  // LiteLLM and Node.js: `os.environ/NAME`, `process.env.NAME`
+  /^(?:os\.environ\/|process\.env\.)\w+$/,
+];
+
+/** Returns whether a whole text stands for a secret in the notation of some program. */
 export function isPlaceholder(text: string): boolean {
-  return PLACEHOLDERS.some((pattern) => pattern.test(text));
+  return PLACEHOLDERS.some((pattern) => pattern.test(text)) || isReference(text);
+}
+
+function isReference(text: string): boolean {
+  return REFERENCES.some((pattern) => pattern.test(text));
 }
 
 /** Removes the line breaks that `echo` and editors add to a value. Spaces belong to the value. */
@@ -45,7 +63,7 @@ export function withoutFinalLineBreaks(text: string): string {
 /** Applies the rules that all secrets share. It accepts any character, and any length. */
 export function readSecretText(written: string): ParseResult<string> {
   const text = withoutFinalLineBreaks(written);
-  if (isPlaceholder(text)) return placeholderError(`put ${LITERAL_PREFIX} in front of it`);
+  if (isPlaceholder(text)) return placeholderError(text, `put ${LITERAL_PREFIX} in front of it`);
 
   const rest = text.slice(LITERAL_PREFIX.length);
   const isEscaped = text.startsWith(LITERAL_PREFIX) && isPlaceholder(rest);
@@ -97,7 +115,7 @@ export function readRedisUrlWithPassword(written: string): ParseResult<RedisUrl>
   if (start === undefined) return readRedisUrl(written);
 
   const trimmed = withoutFinalLineBreaks(password);
-  if (isPlaceholder(trimmed)) return placeholderError('percent-encode it in the URL');
+  if (isPlaceholder(trimmed)) return placeholderError(trimmed, 'percent-encode it in the URL');
   return readRedisUrl(start + trimmed + end);
 }
 
@@ -109,11 +127,13 @@ function refine(
   return 'error' in reading ? reading : (check(reading.value) ?? reading);
 }
 
-function placeholderError(howToKeep: string): ParseResult<never> {
+function placeholderError(text: string, howToKeep: string): ParseResult<never> {
   return {
     error: {
       code: 'unreplaced-placeholder',
-      message: 'this value is a placeholder that has not been replaced',
+      message: isReference(text)
+        ? 'this value refers to a file or a variable, but would itself be used as the secret'
+        : 'this value is a placeholder that has not been replaced',
       hint:
         `set the real value, or write \${NAME} in a configuration file; if this is the real ` +
         `value, ${howToKeep}`,

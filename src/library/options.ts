@@ -83,6 +83,10 @@ function readObject(options: LimiterOptions): LibraryConfig {
     ...common
   } = options;
   checkCombinations(options);
+  checkConditionFields(common, '');
+  for (const [limitName, own] of Object.entries(limits ?? {})) {
+    checkConditionFields(own, `limits.${limitName}.`);
+  }
 
   // `redis: process.env.REDIS_URL` with an unset variable would otherwise go unnoticed.
   const ownSettings = limits ?? { [name]: {} };
@@ -143,6 +147,23 @@ function checkCombinations(options: LimiterOptions): void {
     throw new TypeError(
       'peers: cannot be used in node:cluster workers, because they share their ports (use redis)',
     );
+  }
+}
+
+/**
+ * An undefined option counts as missing. A condition without one of its fields would hold for more
+ * requests, so an unset variable could exempt all of them.
+ *
+ * @throws TypeError if a field of `match` or `except` is undefined
+ */
+function checkConditionFields(limit: LimitOptions | undefined, prefix: string): void {
+  for (const setting of ['match', 'except'] as const) {
+    const fields = [limit?.[setting]].flat().flatMap((map) => Object.entries(map ?? {}));
+    const [field] = fields.find(([, patterns]) => patterns === undefined) ?? [];
+    if (field === undefined) continue;
+
+    const hint = 'set a pattern, or leave out the whole condition';
+    throw new TypeError(`${prefix}${setting}.${field}: is undefined (${hint})`);
   }
 }
 

@@ -83,6 +83,17 @@ test('sentinels have credentials of their own', () => {
   assert.deepEqual([username, password], ['u', 'p']);
 });
 
+test('a missing passwordFile must look like a path, because the start prints it', () => {
+  for (const passwordFile of ['pw#SECRET1', 'hunter2', '/k3Jd+x9Q==']) {
+    assert.deepEqual(errorsOf({ url: 'redis://h', passwordFile }), [
+      'redis/passwordFile: no file has this name, which looks like the password itself',
+    ]);
+  }
+  for (const passwordFile of ['./pw#1', 'redis-password.txt', 'secrets/Redis1']) {
+    assert.ok(redisOf({ url: 'redis://h', passwordFile }).passwordFile);
+  }
+});
+
 test('passwordFile replaces password, and need not exist', () => {
   const file = { url: 'redis://h', username: 'u', passwordFile: '/missing/password' };
   assert.equal(redisOf(file).passwordFile, '/missing/password');

@@ -35,6 +35,14 @@ function warningsOf(options: object): readonly string[] {
 }
 
 describe('options of a limiter', () => {
+  it('refuse an undefined field of a condition, which would widen it', () => {
+    const rate = '100/1m';
+    const fields = { path: undefined, method: 'GET' };
+    assert.match(errorOf({ rate, except: fields }), /^except\.path: is undefined/);
+    assert.match(errorOf({ limits: { a: { rate, match: [fields] } } }), /^limits\.a\.match\.path/);
+    assert.equal(errorOf({ rate, except: undefined }), '');
+  });
+
   it('have the defaults of the configuration file, and count by address', () => {
     const { config, names, shared } = readOptions({ rate: '100/1m' }, {});
     assert.deepEqual([names, shared], [['default'], undefined]);

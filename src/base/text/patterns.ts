@@ -26,6 +26,8 @@ export function hostPatternError(pattern: string): PatternError | undefined {
   const text = pattern.toLowerCase();
   if (text === '*' || text === '*.')
     return { message: 'matches any host', hint: 'remove host to match any host' };
+  if (text === '_')
+    return { message: 'does not stand for any host', hint: 'remove host to match any host' };
   if (/^\[[0-9a-f:.]+\]$/.test(text)) return undefined;
 
   if (text.includes('://')) return { message: 'has a scheme', hint };

@@ -8,14 +8,14 @@ import { effectiveRoutes } from '../alternative-routes.ts';
 import type { ConditionEntry, ConditionMap } from '../conditions.ts';
 import { conditionMapsOf } from '../conditions.ts';
 import type { KeySource } from '../config.ts';
-import { isFileEntry } from '../file-entries.ts';
+import { FILE_ENTRY_HINT, isFileEntry, looksLikeFile } from '../file-entries.ts';
 import { formatPart, KEY_SOURCES, mayBeMissing } from '../key-sources.ts';
 import type { LimitShape, RouteShape } from '../schema/shapes.ts';
 import { isSecretSource } from './check-key-settings.ts';
 import { patternMismatchOf } from './check-override-keys.ts';
 import { checkPresence } from './check-tls.ts';
 import { hasExactPaths, hasTrailingSlash, warnOfTrailingSlash } from './check-trailing-slash.ts';
-import { mismatchInForm, mismatchInText } from './pattern-forms.ts';
+import { mismatchInForm, mismatchInOperators, mismatchInText } from './pattern-forms.ts';
 import { placedEntriesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
@@ -65,12 +65,15 @@ function checkEntries(
       const mismatch =
         patternMismatchOf(pattern, part) ??
         mismatchInForm(pattern, part, setting) ??
-        mismatchInText(pattern, part);
+        mismatchInText(pattern, part) ??
+        mismatchInOperators(pattern, part);
       if (mismatch === undefined) continue;
 
       const path = places.ofEntry(entryPath, i);
       const message = `no request matches this pattern: ${mismatch.reason}`;
-      reporter(context, 'idle-condition').atValue(path, message, mismatch.hint);
+      const meansFile = formatPart(part) === 'ip' && looksLikeFile(pattern);
+      const hint = meansFile ? FILE_ENTRY_HINT : mismatch.hint;
+      reporter(context, 'idle-condition').atValue(path, message, hint);
     }
   }
 }

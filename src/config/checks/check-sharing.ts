@@ -15,6 +15,12 @@ import { checkTlsFiles, checkUser } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 
+/**
+ * Matches a path that starts at a root, or with a name in lower case. Base64 can start with a
+ * slash, too, but often ends with `=`.
+ */
+const USUAL_PATH = /^(?:(?:\.{0,2}|[A-Za-z]:)[/\\].*[^=]|[a-z._-]+(?:\/[\w.-]+)*)$/;
+
 /** Checks the nodes, the credentials and the TLS settings of the `redis` block. */
 export function checkRedis(context: ValidationContext): void {
   const { redis } = context.file;
@@ -60,7 +66,9 @@ function checkRedisCredentials(redis: RedisShape, context: ValidationContext): v
     reporter(context, 'redis-credentials').atKey('redis/passwordFile', message, 'remove one');
   } else if (isPasswordInPlaceOfPath(redis.passwordFile, context)) {
     const message = 'no file has this name, which looks like the password itself';
-    const hint = 'write the path of a file, or use the setting password';
+    const hint =
+      'use the setting password, or write the path of a file; if the file does not exist yet, ' +
+      'start its path with ./ or /';
     reporter(context, 'redis-credentials').atValue('redis/passwordFile', message, hint);
   }
   checkUser('redis/sentinel', redis.sentinel, 'redis-credentials', context);
@@ -293,5 +301,6 @@ function checkShares(
 
 /** A missing file is otherwise found only at the start, which writes its path to the log. */
 function isPasswordInPlaceOfPath(path: string, { pem }: ValidationContext): boolean {
-  return secretPartsOf(path).length > 0 && !existsSync(pem.resolve(path));
+  const looksLikePath = USUAL_PATH.test(path) && secretPartsOf(path).length === 0;
+  return !looksLikePath && !existsSync(pem.resolve(path));
 }

@@ -5,7 +5,8 @@
  */
 import { FOREIGN_SYNTAX, PATH_LIST } from '../../base/text/patterns.ts';
 import type { KeySource } from '../config.ts';
-import { formatPart } from '../key-sources.ts';
+import { formatPart, isCredential } from '../key-sources.ts';
+import { readMethod } from '../methods.ts';
 import { strayTextErrorOf } from '../stray-text.ts';
 
 /** Why no key can match a pattern, and how to fix it. */
@@ -42,6 +43,28 @@ const EMPTY_LABEL = /^\.|\.\.|\.$/;
 const PLAIN_IN_PATHS = /[:+$]/;
 const ONE_PATH_EACH = 'write each path as an entry of its own';
 
+/** A word such as `dev`, `eu-west*` or `v2`. IDs and secrets, such as `auth0|5f7c`, have others. */
+const WORD = String.raw`\*?[a-z][a-z_./*-]*(?:\d{1,2}\*?)?`;
+
+/** The operators of other products, which are ordinary characters in a pattern. */
+const OPERATORS: readonly (PatternMismatch & { readonly pattern: RegExp })[] = [
+  {
+    pattern: new RegExp(String.raw`^\(?${WORD}(?: ?\| ?${WORD})+\)?$`, 'i'),
+    reason: '| does not separate alternatives',
+    hint: 'use a list, such as [dev, test], or write %7C for a literal |',
+  },
+  {
+    pattern: new RegExp(String.raw`^(?:~\*? ?\^|~\*? |\^(?:\(|${WORD}\$?$))`, 'i'),
+    reason: 'it looks like a regular expression, but only * has a special meaning',
+    hint: 'write * for any text, as in dev*, or %7E for a literal ~ and %5E for a literal ^',
+  },
+  {
+    pattern: new RegExp(`^!=? ?${WORD}$`, 'i'),
+    reason: '! does not negate a pattern',
+    hint: 'move the pattern from match to except or the other way, or write %21 for a literal !',
+  },
+];
+
 /** Compares a pattern of a condition with the form that all values of its source have. */
 export function mismatchInForm(
   pattern: string,
@@ -61,7 +84,18 @@ export function mismatchInForm(
   }
 
   if (source === 'path') return mistakeInPath(pattern, setting);
+  if (source === 'method') return mistakeInMethod(pattern);
   return source === 'host' ? mistakeInHost(pattern) : undefined;
+}
+
+/** Finds an operator of another product in a pattern of a condition. */
+export function mismatchInOperators(
+  pattern: string,
+  part: readonly KeySource[],
+): PatternMismatch | undefined {
+  // A credential can have any form, and Auth0 joins the parts of a subject with `|`.
+  if (part.some(isCredential) || formatPart(part).endsWith(':sub')) return undefined;
+  return OPERATORS.find((operator) => operator.pattern.test(pattern));
 }
 
 /** Like {@link mismatchInForm}, for one part of the key of an override. */
@@ -88,6 +122,13 @@ function mistakeInPath(pattern: string, setting: PatternSetting): PatternMismatc
     return {
       reason: 'it has several paths in one string',
       hint: `${ONE_PATH_EACH}; within one path, write %2C for a comma`,
+    };
+  }
+
+  if (pattern.endsWith(';')) {
+    return {
+      reason: 'the semicolon at its end would be a part of the path',
+      hint: 'remove it, or write %3B for a literal semicolon',
     };
   }
 
@@ -120,7 +161,22 @@ function mistakeInSyntax(character: string, setting: PatternSetting): PatternMis
   };
 }
 
+function mistakeInMethod(pattern: string): PatternMismatch | undefined {
+  if (pattern.includes('*')) return undefined;
+
+  const reading = readMethod(pattern, 'it');
+  if ('value' in reading) return undefined;
+  const { message, hint } = reading.error;
+  return {
+    reason: message,
+    hint: `if your application has this method, append *; otherwise, ${hint}`,
+  };
+}
+
 function mistakeInHost(pattern: string): PatternMismatch | undefined {
+  if (pattern === '_') {
+    return { reason: '_ does not stand for any host', hint: 'remove host to match any host' };
+  }
   if (!EMPTY_LABEL.test(pattern)) return undefined;
   return {
     reason: 'a host has no dot at its start or its end, and no two dots in a row',

@@ -6,6 +6,7 @@ import type { Node, Scalar, YAMLSeq } from 'yaml';
 import { isMap, isNode, isScalar, isSeq, YAMLMap } from 'yaml';
 import { suggest } from '../../base/text/suggest.ts';
 import type { ConfigErrorList, ErrorDescription } from '../config-errors.ts';
+import { FILE_ENTRY_HINT, looksLikeFile } from '../file-entries.ts';
 import type {
   ListSetting,
   MapSetting,
@@ -272,7 +273,11 @@ class Reader {
     }
 
     const reading = readValue(setting.type, given, setting.rule);
-    return 'error' in reading ? this.#report(offsetOf(node), path, reading.error) : reading.value;
+    if ('value' in reading) return reading.value;
+
+    const meansFile = setting.fileEntry !== undefined && looksLikeFile(String(given.value));
+    const error = meansFile ? { ...reading.error, hint: FILE_ENTRY_HINT } : reading.error;
+    return this.#report(offsetOf(node), path, error);
   }
 
   /** Returns the content of a scalar, with environment variables inserted. */

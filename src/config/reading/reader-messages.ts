@@ -3,11 +3,12 @@
  * conflicting keys, and values of the wrong kind. `config-reader.ts` finds these errors and their
  * positions; each function here returns the code, the message and the hint for one of them.
  */
-import type { Node } from 'yaml';
+import type { Node, YAMLMap } from 'yaml';
 import { isMap, isScalar, isSeq } from 'yaml';
 import { suggest } from '../../base/text/suggest.ts';
 import { withoutCredentials } from '../addresses.ts';
 import type { ErrorDescription } from '../config-errors.ts';
+import { SOURCE_NOTATIONS } from '../key-sources.ts';
 import { secretPartsOf, withoutParts } from '../secret-parts.ts';
 import type { SectionSetting, Setting } from '../setting.ts';
 import { isRequired, shortSettingOf } from '../setting.ts';
@@ -123,7 +124,7 @@ export function wrongKind(node: Node, setting: Setting): ErrorDescription {
   return {
     code: 'wrong-type',
     message: `expected ${expectationOf(setting)}, found ${kindOf(node)}`,
-    hint: hintForScalar(node, setting),
+    hint: isMap(node) ? hintForMap(node, setting) : hintForScalar(node, setting),
   };
 }
 
@@ -188,6 +189,18 @@ function hintForMissing(key: string, { missingHint, description, examples }: Set
 
   const firstClause = description.replace(/[.:](?: .*)?$/, '');
   return `add ${key}: ${firstClause.charAt(0).toLowerCase()}${firstClause.slice(1)}`;
+}
+
+/** Returns the fix for a map in the place of a list or a value. YAML reads `body: name` as one. */
+function hintForMap(node: YAMLMap, setting: Setting): string | undefined {
+  const single = setting.kind === 'list' ? setting.entry : setting;
+  if (single.kind !== 'value') return undefined;
+  if (single.fileEntry !== undefined && node.has('file')) return 'use a list: [{ file: … }]';
+
+  const key = node.items[0]?.key;
+  const prefix = `${isScalar(key) ? key.value : ''}:`;
+  const isSource = SOURCE_NOTATIONS.some((notation) => notation.startsWith(prefix));
+  return isSource ? `remove the space after "${prefix}"` : undefined;
 }
 
 /**

@@ -241,12 +241,19 @@ const KEYS: Kind = {
     ['body:first name', 'body:first name'],
     ['body:payment%20method', 'body:payment method'],
     ['query:a%2Cb', 'query:a,b'],
+    ['body:client%2Fip', 'body:client/ip'],
+    ['query:geo%3Acountry', 'query:geo:country'],
+    ['body:dc:title', 'body:dc:title'],
   ],
   bad: [
     ['body:username, password', /"password" is not a valid key part/],
     ['body:username ip', /several parts.*%20/],
     ['header:x-api-key+ip', /several parts/],
     ['query:a & query:b', /several parts/],
+    ['ip body:username', /several parts.*comma/],
+    ['ip/body:username', /several parts.*comma/],
+    ['body:username/ip', /several parts.*%2F/],
+    ['body:username:ip', /several parts.*%3A/],
     ['ip,', /empty/],
   ],
 };
@@ -424,6 +431,90 @@ const PATH_PATTERNS: Kind = {
     ['/admin/*, /internal/*', /several paths/],
     ['admin', /must start with|never has this form/],
     ['/admin ', /white space|percent|%20/],
+    ['/admin/*;', /unsupported|semicolon.*%3B/],
+  ],
+};
+
+/** Returns the entrances of the pattern for one field of a condition. */
+function conditionEntrances(field: string): Record<string, Entrance> {
+  const formatExcept = (config: Config): string => String(limitOf(config).except[0]?.[0]?.patterns);
+  const inMatch = fileEntrances((text) => withLimit({ match: { [field]: text } }), formatMatch);
+  return {
+    ...of('match', inMatch),
+    'the library (except)': (text) =>
+      inLibrary({ rate: '100/1m', except: { [field]: text } }, formatExcept),
+  };
+}
+
+/** Returns the entrances of a field that both routes and conditions can match. */
+function routeAndConditionEntrances(field: 'method' | 'host'): Record<string, Entrance> {
+  const inRoute = gatewayEntrances(
+    (text) => ({ routes: [{ match: { [field]: text }, respond: {}, limits: ['per-client'] }] }),
+    ({ routes: [route] }) => String(field === 'method' ? route?.match.methods : route?.match.hosts),
+  );
+  return { ...of('route', inRoute), ...conditionEntrances(field) };
+}
+
+const unchanged = (text: string): [string, string] => [text, text];
+
+const METHODS: Kind = {
+  entrances: routeAndConditionEntrances('method'),
+  good: ['POST', 'PURGE', 'BAN'].map(unchanged),
+  bad: [
+    ['PSOT', /did you mean "POST"/],
+    ['ALL', /remove method/],
+    ['ANY', /remove method/],
+  ],
+};
+
+const HOSTS: Kind = {
+  entrances: routeAndConditionEntrances('host'),
+  good: ['my_app', '*.example.com'].map(unchanged),
+  bad: [['_', /remove host/]],
+};
+
+const HEADER_PATTERNS: Kind = {
+  entrances: conditionEntrances('header:x-env'),
+  good: ['dev%7Ctest', '%21prod', 'auth0|5f7c8ec7', 'auth0|*', '7|Xy3k', '!x9$Lq', '~ann'].map(
+    unchanged,
+  ),
+  bad: [
+    ['dev|test', /list.*%7C/],
+    ['(v1|v2)', /list.*%7C/],
+    ['~^dev', /regular expression.*%7E/],
+    ['^dev$', /regular expression.*%5E/],
+    ['!prod', /except.*%21/],
+  ],
+};
+
+const CLIENT_IP_HEADERS: Kind = {
+  entrances: fileEntrances(
+    (clientIpHeader) => ({ trustedProxies: ['10.0.0.0/24'], clientIpHeader }),
+    ({ clientIpHeader }) => clientIpHeader,
+  ),
+  good: ['x-real-ip', 'x_real_ip', 'http_x_real_ip'].map(unchanged),
+  bad: [
+    ['$http_x_real_ip', /write x-real-ip/],
+    ['HTTP_X_REAL_IP', /write x-real-ip.*lower case/],
+    ['$remote_addr', /variable/],
+    ['proxy_protocol', /server\.proxyProtocol/],
+  ],
+};
+
+const PRICES: Kind = {
+  entrances: fileEntrances(
+    (text) => {
+      const defaultPrice = { input: unquoted(text), output: 10 };
+      return withLimit({ ...BUDGET, cost: { 'llm-price': { defaultPrice } } });
+    },
+    ({ limits }) =>
+      /"defaultPrice":\{"input":([\d.]+)/.exec(JSON.stringify([...limits.values()]))?.[1] ?? '',
+  ),
+  good: ['2.5', '0.001', '0'].map(unchanged),
+  bad: [
+    ['0.0000025', /per token.*\$2\.50? /],
+    ['1.5e-7', /per token.*\$0\.15 /],
+    ['$0.0006', /per token.*\$600 /],
   ],
 };
 
@@ -459,8 +550,20 @@ const SECRETS: Kind = {
     [`${TOKEN}\r\n`, TOKEN],
     [`$${TOKEN}%`, `$${TOKEN}%`],
     ['literal:$(SLUICE_ADMIN_TOKEN)', '$(SLUICE_ADMIN_TOKEN)'],
+    ['literal:/run/secrets/admin_token', '/run/secrets/admin_token'],
+    unchanged('/k3Jd/x9QmZp/7TfLw2Hs8Vb'),
   ],
   bad: [
+    ...[
+      '/run/secrets/admin_token',
+      '/run/secrets/ADMIN_TOKEN',
+      './secrets/admin-token.txt',
+      'file:/run/secrets/admin_token',
+      'env:SLUICE_ADMIN_TOKEN',
+      '{file./run/secrets/admin_token}',
+      '@/run/secrets/token',
+      'os.environ/ADMIN_TOKEN',
+    ].map((text) => [text, /refers to a file or a variable.*literal:/] as const),
     ['$(SLUICE_ADMIN_TOKEN)', /placeholder.*literal:/],
     ['%SLUICE_ADMIN_TOKEN%', /placeholder/],
     [`<${TOKEN}>`, /placeholder/],
@@ -479,6 +582,11 @@ export const KINDS: Readonly<Record<string, Kind>> = {
   'a network that gets trust': TRUSTED_NETWORKS,
   'a network in a list that gives no trust': LISTED_NETWORKS,
   'a pattern for a path': PATH_PATTERNS,
+  'a method': METHODS,
+  'a host': HOSTS,
+  'a pattern for a header': HEADER_PATTERNS,
+  'the header with the client address': CLIENT_IP_HEADERS,
+  'a price': PRICES,
   'a rate': RATES,
   'a budget': BUDGETS,
   'a count': COUNTS,

@@ -41,6 +41,7 @@ const PATH_MISTAKES = [
   ['/users/[0-9]*', /(%5B|explain) for a literal/],
   ['*\\.php', /(%5C|explain) for a literal/],
   ['/login$', /%24/],
+  ['/admin/*;', /semicolon.*%3B/],
   ['/(admin|internal)/*', /an entry of its own.*(%7C|explain) for a literal/],
   ['/admin/*, /internal/*', /several paths.*%2C/],
   ['/login,/signup', /several paths/],
@@ -67,6 +68,7 @@ const LITERAL_PATHS = [
   ['/price%24', '/price$'],
   ['/a%2C/b', '/a,/b'],
   ['/a,b', '/a,b'],
+  ['/end%3B', '/end;'],
   ['/v1/models/x:generate', '/v1/models/x:generate'],
   ['/odata/$metadata', '/odata/$metadata'],
   ['/products(1)', '/products(1)'],
@@ -175,6 +177,18 @@ describe('an override for a path with upper case or a trailing slash', () => {
     }
   });
 });
+
+for (const setting of ['match', 'except']) {
+  it(`a header in ${setting} matches an operator with the escape of the error`, async () => {
+    const patterns = ['dev%7Ctest', '%21prod', '%7E%5Edev'];
+    const limit = { deny: true, [setting]: { 'header:x-env': patterns } };
+    await using app = await startInProcess(configWith(limit));
+    for (const value of patterns.map(decodeURIComponent)) {
+      const { status } = await request({ port: app.port, headers: { 'x-env': value } });
+      assert.equal(status, setting === 'except' ? 200 : 403, value);
+    }
+  });
+}
 
 describe('the path of a route', () => {
   const routeFor = (path: string) => ({ routes: [{ match: { path }, respond: {} }] });
