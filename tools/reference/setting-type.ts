@@ -16,6 +16,7 @@ const TYPE_NAMES: Partial<Record<ValueType, string>> = {
   keyPart: 'key part',
   keyPartOrNone: 'key part',
   headerName: 'header name',
+  clientIpHeader: 'header name',
   metricsPath: 'path',
   sentinelName: 'string',
   username: 'string',

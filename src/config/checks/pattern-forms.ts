@@ -128,7 +128,8 @@ function mistakeInPath(pattern: string, setting: PatternSetting): PatternMismatc
   if (pattern.endsWith(';')) {
     return {
       reason: 'the semicolon at its end would be a part of the path',
-      hint: 'remove it, or write %3B for a literal semicolon',
+      // Only `match` compares the parameters of a path, which start with a semicolon.
+      hint: setting === 'match' ? 'remove it, or write %3B for a literal semicolon' : 'remove it',
     };
   }
 

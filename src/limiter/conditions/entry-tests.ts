@@ -38,6 +38,9 @@ import { isTypedPattern, typedPatternsOf } from './typed-patterns.ts';
 /** Returns whether an entry holds for a request. */
 export type EntryTest = (request: LimitedRequest, identity: Identity) => boolean;
 
+/** Matches the escapes of `!`, `^`, `|` and `~`. Patterns may need them, but keys have none. */
+const ESCAPED_OPERATOR = /%(?:21|5E|7[CE])/gi;
+
 const SENT_KINDS: ReadonlySet<string> = new Set(['header', 'cookie', 'query', 'body']);
 
 /**
@@ -82,7 +85,8 @@ export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
   const [source] = part;
   assert(source !== undefined, 'an entry of except has one source');
   const reader = new KeyReader([part], IPV6_BITS);
-  const matchesKey = keyMatcher(patterns, reader);
+  const literals = patterns.map((each) => each.replace(ESCAPED_OPERATOR, decodeURIComponent));
+  const matchesKey = keyMatcher(literals, reader);
   const matchesHash = keyMatcher(patterns.filter(hasHash), reader);
   const matchesAsSent = anyGlob(patterns.map((each) => percentDecoded(each)));
 

@@ -431,7 +431,7 @@ const PATH_PATTERNS: Kind = {
     ['/admin/*, /internal/*', /several paths/],
     ['admin', /must start with|never has this form/],
     ['/admin ', /white space|percent|%20/],
-    ['/admin/*;', /unsupported|semicolon.*%3B/],
+    ['/admin/*;', /unsupported|semicolon/],
   ],
 };
 

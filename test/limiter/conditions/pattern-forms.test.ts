@@ -41,7 +41,7 @@ const PATH_MISTAKES = [
   ['/users/[0-9]*', /(%5B|explain) for a literal/],
   ['*\\.php', /(%5C|explain) for a literal/],
   ['/login$', /%24/],
-  ['/admin/*;', /semicolon.*%3B/],
+  ['/admin/*;', /semicolon/],
   ['/(admin|internal)/*', /an entry of its own.*(%7C|explain) for a literal/],
   ['/admin/*, /internal/*', /several paths.*%2C/],
   ['/login,/signup', /several paths/],
@@ -68,7 +68,6 @@ const LITERAL_PATHS = [
   ['/price%24', '/price$'],
   ['/a%2C/b', '/a,/b'],
   ['/a,b', '/a,b'],
-  ['/end%3B', '/end;'],
   ['/v1/models/x:generate', '/v1/models/x:generate'],
   ['/odata/$metadata', '/odata/$metadata'],
   ['/products(1)', '/products(1)'],
@@ -189,6 +188,11 @@ for (const setting of ['match', 'except']) {
     }
   });
 }
+
+it('a path in match has a literal semicolon at its end as %3B', async () => {
+  await using app = await startInProcess(configWith(SETTINGS.match('path', ['/end%3B'])));
+  assert.equal((await request({ port: app.port, path: '/end;' })).status, 403);
+});
 
 describe('the path of a route', () => {
   const routeFor = (path: string) => ({ routes: [{ match: { path }, respond: {} }] });
