@@ -1,4 +1,5 @@
 /** Compares the entries of an import with the current records, and checks what they change. */
+import { SCHEME } from '../config/stray-text.ts';
 import { writtenId } from '../customers/client-id.ts';
 import type { Customer, RecordChange, Team } from '../customers/records/record.ts';
 import type { RecordUpdate } from '../customers/records/record-updates.ts';
@@ -18,9 +19,6 @@ import { checkNewFields } from './routes/customer-routes.ts';
 import type { TeamChange } from './team-changes.ts';
 import { checkTeamChange, teamUpdates } from './team-changes.ts';
 import { effectsOfTeam } from './team-effects.ts';
-
-/** Matches the usual words in front of a key in the Authorization header. */
-const SCHEME = /^(?:bearer|basic|token|api-?key) +/i;
 
 const SHEET_FIXES: Fixes = {
   missingTeam: 'name its team in the column team',
@@ -63,6 +61,7 @@ export function checkCustomerEntry(
     if (result.result === 'unchanged') return { result };
 
     if (current === undefined && !hasSource) refuseLabelAsKey(entry, deps);
+    if (current === undefined) keys.checkNewKey(entry);
     checkNewFields(client, withoutNulls(fields), deps);
     checkAccents(withoutNulls(fields), deps, teamNames);
     const change = updateOf(client, fields, deps);

@@ -7,6 +7,13 @@ export const MAX_BATCH_ENTRIES = 500;
 export const MAX_IMPORTED_KEY_LENGTH = 8_192;
 /** Matches a SHA-256 in hexadecimal. PostgreSQL and MySQL write a prefix. */
 export const HEX_DIGEST = /^(?:\\x|0x)?([0-9a-f]{64})$/i;
+/**
+ * Matches the error of a formula in the common languages of Excel, such as `#NAME?`, `#N/A`, `#NV`
+ * or `#¡VALOR!`, or a formula that keeps digits as text.
+ */
+export const FORMULA = /^(?:#[¡¿]?[\p{Lu}/0]+[!?]|#\p{Lu}\/\p{Lu}|#NV|#{3,}|Err:\d+|=".*")$/u;
+/** Matches what a database or a script writes for a missing value. */
+export const MISSING_VALUE = /^(?:null|none|nil|nan|undefined|n\/a|\\N|-+|\?+)$/i;
 
 /** The fields of a customer that an import can change. */
 export const CUSTOMER_FIELDS = ['label', 'team', 'plan', 'firstDay', 'expires'] as const;

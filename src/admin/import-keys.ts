@@ -8,7 +8,8 @@ import { hashText } from '../request/keys/key-hash.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import type { CustomerNames } from './import-entries.ts';
 import { HEX_DIGEST } from './import-entries.ts';
-import { idOfClient, invalid } from './record-checks.ts';
+import { literalKeyErrorOf } from './new-keys.ts';
+import { idOfClient, invalid, refuse } from './record-checks.ts';
 import { idOfKey, sourceNamed } from './routes/customer-routes.ts';
 
 /** Matches 32 bytes in either alphabet of Base64. */
@@ -57,6 +58,12 @@ export class ImportKeys {
     const client = computed ?? written;
     if (client === undefined) throw invalid('it has no key', 'give a key, a sha256 or an id');
     return client;
+  }
+
+  /** @throws ProblemError 400 if the key of a new customer is a mistake */
+  checkNewKey({ key }: CustomerNames): void {
+    if (key === undefined) return;
+    refuse(literalKeyErrorOf({ source: this.#findSource(), value: key.trim() }));
   }
 
   /** Returns where requests have the keys. IDs name their own source, and do not need this one. */

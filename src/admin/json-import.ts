@@ -25,7 +25,7 @@ const MAX_QUOTED_LABEL = 100;
 /** What an import needs in addition to the instance. */
 export interface ImportChecks {
   /** Returns why a value does not have the schema of a customer, or undefined if it has. */
-  whyMalformed(value: unknown): string | undefined;
+  whyMalformed(value: unknown): Problem | undefined;
   /** @throws ProblemError if the request may not give the customer this value */
   checkScope(client: string, value: Customer): void;
 }
@@ -79,7 +79,7 @@ export async function checkImport(
   let growth = 0;
   await checkEach((entry) => {
     const malformed = checks.whyMalformed(entry.value);
-    if (malformed !== undefined) throw invalid(malformed);
+    if (malformed !== undefined) throw new ProblemError(malformed);
 
     const value = entry.value as Customer;
     refuseRepeatedField(entry.json, value);

@@ -10,7 +10,7 @@ import { readBlockOrId } from '../customers/client-id.ts';
 import { usageError } from './program.ts';
 
 /** Commands do not take a bare key, and after a leak, the key may be all that an operator has. */
-export const ID_OF_KEY_HINT = 'if this is an API key, sluice quota KEY prints its ID';
+export const BARE_KEY_HINT = 'if this is an API key, write header:x-api-key=<key>';
 
 /** Matches the first hash of a text, and all that follows it. */
 const FROM_HASH = /sha256=.*/s;
@@ -95,7 +95,7 @@ export function unknownClientError(text: string, cause: string): SluiceError {
     return usageError(`${message} (${hint})`);
   }
 
-  const keyHint = HASHED.test(text) ? '' : `${ID_OF_KEY_HINT}; `;
+  const keyHint = HASHED.test(text) ? '' : `${BARE_KEY_HINT}; `;
   const example = HASHED.test(text)
     ? `header:x-api-key=${text}`
     : 'customer:team=acme, header:x-tenant=acme or jwt:sub=42';

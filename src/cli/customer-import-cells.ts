@@ -3,7 +3,12 @@
  * like numbers, dates or formulas, so this is also where such damage is recognized.
  */
 import type { CustomerEntry, TeamEntry } from '../admin/import-entries.ts';
-import { CUSTOMER_FIELDS, MAX_IMPORTED_KEY_LENGTH } from '../admin/import-entries.ts';
+import {
+  CUSTOMER_FIELDS,
+  FORMULA,
+  MAX_IMPORTED_KEY_LENGTH,
+  MISSING_VALUE,
+} from '../admin/import-entries.ts';
 import type { CsvRow } from './csv-file.ts';
 
 /** The columns that name a customer. */
@@ -34,10 +39,6 @@ const MONTHS = 12;
 
 /** Matches a number as a spreadsheet shortens it, such as `1.23E+15`. */
 const SCIENTIFIC = /^-?\d+(?:[.,]\d+)?E[+-]\d+$/i;
-/** Matches the error of a formula, such as `#NAME?`, or a formula that keeps digits as text. */
-const FORMULA = /^(?:#[A-Z/0]+[!?]|#N\/A|#{3,}|Err:\d+|=".*")$/;
-/** Matches what a database or a script writes for a missing value. */
-const PLACEHOLDER = /^(?:null|none|nil|nan|undefined|n\/a|\\N|-+|\?+)$/i;
 /** Matches the first cell of a row with sums, which would become a key that anybody can guess. */
 const TOTAL = /^(?:(?:grand |sub)?totals?|sum|count):?$/i;
 const INVISIBLE = /[\p{Cc}\p{Cf}\ufffd]/u;
@@ -92,7 +93,7 @@ export function teamOf(cells: Cells): TeamEntry | undefined {
 
 function readName(column: Column, cell: string): string {
   refuseDamage(column, cell);
-  if (PLACEHOLDER.test(cell)) {
+  if (MISSING_VALUE.test(cell)) {
     throw new CellError(`the ${column} stands for a missing value (fill it in, or delete the row)`);
   }
   if (TOTAL.test(cell)) throw new CellError('it is a total, and not a customer (delete the row)');

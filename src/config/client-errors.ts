@@ -2,6 +2,7 @@
  * The checks of a new entry of `block` or `exempt`, and of the key of a new override. The file, the
  * admin API and the commands share them. Errors do not contain values, which may be credentials.
  */
+import { HASHED } from '../base/text/key-format.ts';
 import { percentDecoded } from '../base/text/percent-decoding.ts';
 import type { ParseResult } from './addresses.ts';
 import { copiedKeyErrorOf } from './copied-keys.ts';
@@ -9,7 +10,7 @@ import type { ClientPattern, KeySource } from './key-sources.ts';
 import { formatPart, formatSource, isCredential, readSource } from './key-sources.ts';
 import { strayTextErrorOf } from './stray-text.ts';
 import type { ListingError } from './user-agent-patterns.ts';
-import { wildcardErrorOf } from './user-agent-patterns.ts';
+import { isCrawlerName, wildcardErrorOf } from './user-agent-patterns.ts';
 
 /** One part of the key of an override, with the source to which its value belongs. */
 export interface OverridePart extends ClientPattern {
@@ -24,8 +25,33 @@ export function listingErrorOf(
   limits: Parameters<typeof copiedKeyErrorOf>[1],
 ): ListingError | undefined {
   return (
-    wildcardErrorOf(list, client) ?? copiedKeyErrorOf(client, limits) ?? strayTextErrorOf(client)
+    wildcardErrorOf(list, client) ??
+    copiedKeyErrorOf(client, limits) ??
+    strayTextErrorOf(client) ??
+    cgiNameErrorOf(client) ??
+    (list === 'block' ? crawlerNameErrorOf(client) : undefined)
   );
+}
+
+/** PHP, Django and nginx show the header `X-API-Key` as `HTTP_X_API_KEY`. */
+function cgiNameErrorOf({ source, value }: ClientPattern): ListingError | undefined {
+  if (source.kind !== 'header' || !source.name.startsWith('http_')) return undefined;
+
+  const name = source.name.slice('http_'.length).replaceAll('_', '-');
+  if (!isCredential({ kind: 'header', name }) || HASHED.test(value)) return undefined;
+  return {
+    message: 'this is the name of a variable in the application, and not of a header',
+    hint: `write header:${name}; if clients really send this header, use the hash of the key`,
+  };
+}
+
+/** The user agent of a crawler has a version and a URL around its name. */
+function crawlerNameErrorOf({ source, value }: ClientPattern): ListingError | undefined {
+  if (formatSource(source) !== 'header:user-agent' || !isCrawlerName(value)) return undefined;
+  return {
+    message: 'a value without * must be the whole user agent, but this is only the name of a bot',
+    hint: 'put * around the name, as in *GPTBot*; for exactly this user agent, use its hash',
+  };
 }
 
 /** Reads one part of the key of an override. It fails if the part names none of `sources`. */

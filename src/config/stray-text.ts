@@ -13,7 +13,8 @@ import { isUserAgentPattern } from './user-agent-patterns.ts';
 
 /** Matches no format character within a word, because some scripts need it there. */
 const PADDING = /^[\s\p{Cf}]|[\r\n]|[\s\p{Cf}]$/u;
-const QUOTED = /^(?:".+"|'.+'|“.+”|‘.+’)$/;
+/** Typographic quotes pair differently in each language: `“a”`, `„a“`, `»a«`. */
+const QUOTED = /^(?:(["'`´]).+\1|(?!["'])\p{Quotation_Mark}.+\p{Quotation_Mark})$/u;
 /** Matches the start of a regular expression, or of an entry in a map of nginx. */
 const START_OF_REGEX = /^(?:\.\*|[~^]|\(\?i\))/;
 /** Matches `curl.*`, but neither `Chrome/120.*` nor `com.example.*`. */
@@ -24,9 +25,27 @@ const ALTERNATIVE_NAMES = /^\(?[a-z][\w -]*(?:\|[a-z][\w -]*)+\)?$/i;
 const LIST_OF_KEYS = /^[^\s,]+, /;
 /** Matches each word after the first one, and the separator in front of it. */
 const LATER_WORDS = /([\s,])([^\s,]+)/g;
+/** Matches the name of a header in front of its value, as in `X-API-Key: abc`. */
+const HEADER_NAME = /^(?:(?:x-)?api-key|authorization):/i;
+/** Matches the usual words in front of a key in any header. */
+export const SCHEME = /^(?:bearer|basic|token|api-?key) +/i;
+/** Matches any scheme of `Authorization`, with all parameters if it has some: `Digest a=1, b=2`. */
+const ANY_SCHEME = /^[\w-]+ +(?:[\w.-]+\*?=[^=\s].*)?/;
+
+const PUNCTUATION_HINT =
+  'within a key, write %2C for a comma, %20 for a space and %3D for =, and in a URL write ' +
+  'their % as %25; if a key has a semicolon, use its hash';
 
 /** Returns why no request has the value of a client, or `undefined` if nothing is wrong. */
 export function strayTextErrorOf(client: ClientPattern): ListingError | undefined {
+  return customerTextErrorOf(client) ?? pastedKeyErrorOf(client);
+}
+
+/**
+ * Like {@link strayTextErrorOf}, but accepts any punctuation in a key. Generated keys can have it,
+ * and a customer with a wrong key notices that immediately, whereas a wrong block goes unnoticed.
+ */
+export function customerTextErrorOf(client: ClientPattern): ListingError | undefined {
   const { source, value } = client;
   const key = isCredential(source) ? value.replace(/^Bearer +/i, '') : undefined;
   if (PADDING.test(value)) {
@@ -57,7 +76,7 @@ export function strayTextErrorOf(client: ClientPattern): ListingError | undefine
         'a literal character, such as %7C for | or %2E for a dot',
     };
   }
-  if (QUOTED.test(key ?? value) && !mayHaveQuotes(client)) {
+  if (isQuoted(key ?? value) && !mayHaveQuotes(client)) {
     return {
       message: 'the quotes around the value would be a part of it',
       hint: 'remove them, or put them around the whole entry; if a key has them, use its hash',
@@ -70,6 +89,47 @@ export function strayTextErrorOf(client: ClientPattern): ListingError | undefine
     };
   }
   return undefined;
+}
+
+/** Returns whether a value has quotes of any language, or backticks, around it. */
+export function isQuoted(value: string): boolean {
+  return QUOTED.test(value);
+}
+
+/** Returns whether a key was copied together with the name of its header. */
+export function hasHeaderName(key: string): boolean {
+  return HEADER_NAME.test(key);
+}
+
+/** Finds what is left of the list, the code or the dashboard from which an API key was copied. */
+function pastedKeyErrorOf({ source, value }: ClientPattern): ListingError | undefined {
+  if (!isCredential(source) || value.includes('*')) return undefined;
+
+  const isAuthorization = formatSource(source) === 'header:authorization';
+  const key = value.replace(isAuthorization ? ANY_SCHEME : SCHEME, '');
+  if (hasHeaderName(key)) {
+    return {
+      message: 'the key starts with the name of a header',
+      hint: 'write only the key; if the name belongs to the key, use its hash',
+    };
+  }
+  if (/^=|[,;]$/.test(key)) {
+    return {
+      message: 'the key has punctuation at its start or its end',
+      hint: `remove it; ${PUNCTUATION_HINT}`,
+    };
+  }
+  if (/[\s,;]/.test(key)) {
+    return {
+      message: 'the value contains several keys',
+      hint: `give each key an entry of its own; ${PUNCTUATION_HINT}`,
+    };
+  }
+  if (!/…|\.{3}/.test(key)) return undefined;
+  return {
+    message: 'the key is shortened',
+    hint: 'copy the whole key; if the dots belong to the key, use its hash',
+  };
 }
 
 function isUserAgent(source: KeySource): boolean {

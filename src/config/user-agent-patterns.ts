@@ -92,6 +92,11 @@ export function isUserAgentPattern({ source, value }: ClientPattern): boolean {
   return source.kind === 'header' && source.name === 'user-agent' && value.includes('*');
 }
 
+/** Returns whether a value is only the name of a crawler, as robots.txt has it. */
+export function isCrawlerName(value: string): boolean {
+  return /^[a-z][\w-]*$/i.test(value) && /bot|spider|crawler/i.test(value);
+}
+
 /** Compiles patterns into a search that returns the keys of those that a user agent fits. */
 export function compileUserAgentPatterns(
   patterns: ReadonlyMap<string, string>,

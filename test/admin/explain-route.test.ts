@@ -89,7 +89,7 @@ describe('explain', () => {
     ]);
     assert.deepEqual(await errorOf(`{"url":"${'a'.repeat(70_000)}"}`), [
       413,
-      'Request body is too large',
+      'the body is larger than 64 KiB, which is the limit of this route',
     ]);
   });
 });

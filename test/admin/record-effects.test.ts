@@ -114,7 +114,7 @@ describe('a change that can never have an effect is refused', () => {
       for (const change of changesOf(key)) await assertRefused(instance, change, /white space/);
     }
     await assertRefused(instance, override('parts', '192.0.2.7, GET'), /white space/);
-    await assertAccepted(instance, [...changesOf('a secret'), ...changesOf('secret%20')]);
+    await assertAccepted(instance, [...changesOf('a%20secret'), ...changesOf('secret%20')]);
   });
 
   it('unless it blocks or removes a stored customer, whatever its spelling', async () => {
@@ -142,7 +142,11 @@ describe('a change that can never have an effect is refused', () => {
     await using instance = await start();
 
     await assertRefused(instance, importOf({ secret: { plan: 'pro' }, [ID]: {} }), /twice/);
-    await assertRefused(instance, importOf({ 'a\nsecret': { plna: 'pro' } }), /additional/);
+    await assertRefused(
+      instance,
+      importOf({ 'a\nsecret': { plna: 'pro' } }),
+      /unknown field "plna"/,
+    );
     await assertAccepted(instance, [importOf({ secret: { plan: 'pro' }, [ID]: { plan: 'pro' } })]);
   });
 

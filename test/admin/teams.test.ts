@@ -89,7 +89,7 @@ describe('the record of a team', () => {
     for (const [path, body, cause] of [
       [ACME, { plan: 'gold' }, /no limit has the plan "gold"/],
       [ACME, { firstDay: 32 }, /firstDay/],
-      [ACME, { earlierDays: [] }, /additional properties/],
+      [ACME, { earlierDays: [] }, /unknown field "earlierDays"/],
       [`${ACME}%0D`, {}, /invisible character/],
       ['/v1/teams/ACME%20Corp', { plan: 'pro' }, /the label of the team acme/],
     ] as const) {

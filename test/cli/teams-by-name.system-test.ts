@@ -131,7 +131,7 @@ it('a label means the new key after a rotation, and the old key shows its state'
   }
 });
 
-it('block and rotate say how to get the ID of a leaked key, and that way works', async () => {
+it('block and rotate say how to name a leaked key, and that way works', async () => {
   await using shop = await start();
   const leaked = 'sk_705f0c1d9a';
   await shop.admin('PUT', `/v1/customers/${leaked}`, { label: 'Bob' });
@@ -142,14 +142,17 @@ it('block and rotate say how to get the ID of a leaked key, and that way works',
     );
 
   for (const { stderr } of [await shop.run('block', leaked), await rotate(leaked)]) {
-    assert.match(stderr, /sluice quota KEY prints its ID/);
+    assert.match(stderr, /write header:x-api-key=<key>/);
     assert.ok(!stderr.includes(leaked), stderr);
   }
 
   const [id = ''] = (await shop.run('quota', leaked)).stdout.split(' ');
   assert.equal(id, `credential=${hashText(leaked)}`);
-  assert.equal((await rotate(id)).code, 0);
+  assert.equal((await rotate(`header:x-api-key=${leaked}`)).code, 0);
   assert.equal(await shop.statusOf(leaked), 403);
+
+  assert.equal((await shop.run('block', 'header:x-api-key=sk_unregistered')).code, 0);
+  assert.equal(await shop.statusOf('sk_unregistered'), 403);
 });
 
 it('team set names a team that looks like a team without keys', async () => {

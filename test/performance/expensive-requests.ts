@@ -128,7 +128,7 @@ export const PLACES = {
 const BLOCKS = [
   'header:x-api-key=blocked',
   'jwt:q=blocked',
-  'header:user-agent=BlockedBot',
+  'header:user-agent=BlockedBot/1.0',
   ...Array.from({ length: RULES }, (_, i) => `header:user-agent=*Blocked${i}Bot*`),
 ];
 

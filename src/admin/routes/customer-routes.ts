@@ -20,6 +20,7 @@ import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { customerWarnings } from '../customer-warnings.ts';
 import { refuseLabelAsKey } from '../label-checks.ts';
+import { literalKeyErrorOf } from '../new-keys.ts';
 import { problems } from '../openapi-problems.ts';
 import {
   boundedResponsesOf,
@@ -38,6 +39,7 @@ import {
   checkFields,
   idOfClient,
   invalid,
+  refuse,
   refuseUnclearSource,
 } from '../record-checks.ts';
 import { RotationState } from '../rotation-schema.ts';
@@ -129,6 +131,7 @@ function addRegistration(app: AdminApp, deps: AdminDeps): void {
     const register = (current: Static<typeof Customer> | undefined) => {
       if (isRotated()) throw alreadyRotated(client);
       if (current !== undefined) throw alreadyRegistered(client);
+      refuse(literalKeyErrorOf({ source, value: key }));
       if (sourceName === undefined) refuseLabelAsKey(key, source, deps);
       return value;
     };

@@ -40,6 +40,7 @@ import { whyBlockIsWide } from '../block-scope.ts';
 import { customerWarnings, HOW_TO_UNROTATE } from '../customer-warnings.ts';
 import { requireScope } from '../guard.ts';
 import { refuseLabelAsKey } from '../label-checks.ts';
+import { literalKeyErrorOf } from '../new-keys.ts';
 import { problems } from '../openapi-problems.ts';
 import {
   Customer,
@@ -54,7 +55,7 @@ import {
   routeOptions,
 } from '../record-api.ts';
 import { confirmChanges, entityTagOf, storeChange, storeChanges } from '../record-changes.ts';
-import { idOfClient, invalid } from '../record-checks.ts';
+import { idOfClient, invalid, refuse } from '../record-checks.ts';
 import type { Inheritance, KeyPair } from '../rotation-inheritance.ts';
 import { hasBlock, inheritanceOf, restartedLimits } from '../rotation-inheritance.ts';
 import { Rotation as RotationState } from '../rotation-schema.ts';
@@ -199,7 +200,10 @@ async function checkRotation(
   if (records.ofClient('customer', oldKey) === undefined) {
     throw new ProblemError({ status: 404, detail: 'there is no such customer' });
   }
-  if (begun === undefined) refuseUsedKey(newKey, deps);
+  if (begun === undefined) {
+    refuse(literalKeyErrorOf({ source, value: key }));
+    refuseUsedKey(newKey, deps);
+  }
   if (body.source === undefined) refuseLabelAsKey(key, source, deps);
 
   const inheritance = await inheritanceOf(keys, body.block, deps);
@@ -257,14 +261,14 @@ function refuseOtherSuccessor(rotation: Rotation | undefined, newKey: string): v
  */
 function refuseUsedKey(client: string, deps: AdminDeps): void {
   const { records } = deps;
-  const refuse = (state: string): never => {
+  const refuseAs = (state: string): never => {
     throw conflict(`the new key ${state}, as ${client}`, 'generate a key that was never used');
   };
-  if (records.ofClient('rotation', client) !== undefined) refuse('has been rotated before');
-  if (records.ofClient('customer', client) !== undefined) refuse('is already registered');
-  if (hasBeenRegistered(client, records)) refuse('has been removed or has expired');
-  if (records.ofClient('block', client) !== undefined) refuse('is blocked');
-  if (records.predecessorOf(client) !== undefined) refuse('already replaces another key');
+  if (records.ofClient('rotation', client) !== undefined) refuseAs('has been rotated before');
+  if (records.ofClient('customer', client) !== undefined) refuseAs('is already registered');
+  if (hasBeenRegistered(client, records)) refuseAs('has been removed or has expired');
+  if (records.ofClient('block', client) !== undefined) refuseAs('is blocked');
+  if (records.predecessorOf(client) !== undefined) refuseAs('already replaces another key');
 }
 
 function successorIsPurged(): ProblemError {

@@ -1,11 +1,12 @@
 /** The table of `same-strings.test.ts`: each kind of value, with its entrances and its strings. */
+import type { EntryResult } from '../../../src/admin/import-entries.ts';
 import { formatRate } from '../../../src/base/vocabulary/rates.ts';
 import { listenerAt } from '../../../src/cli/admin-listener.ts';
 import { targetOf } from '../../../src/cli/block-target.ts';
 import { ratesIn } from '../../../src/cli/quota.ts';
 import type { Config } from '../../../src/config/config.ts';
 import { formatPart } from '../../../src/config/key-sources.ts';
-import { blockId, clientId } from '../../../src/customers/client-id.ts';
+import { blockId, clientId, exactUserAgent } from '../../../src/customers/client-id.ts';
 import { readUnits } from '../../../src/extensions/usage/adjustment-units.ts';
 import type { LimitOptions } from '../../../src/library/types/index.d.ts';
 import { KeyReader } from '../../../src/request/keys/key.ts';
@@ -53,6 +54,7 @@ export const INSTANCE_SETTINGS = {
 };
 
 const API_KEY = `header:x-api-key=${SECRET}`;
+const IN_QUOTES = ['""', '„“', '‚‘', '»«', '``'].map(([open, close]) => open + SECRET + close);
 const idOfApiKey = (text: string): string => `credential=${hashText(text)}`;
 
 /** Returns the key or ID of the only record in a list of the admin API, and removes the record. */
@@ -118,6 +120,7 @@ const CLIENTS: Kind = {
     [`${API_KEY}\r\n`, idOfApiKey(SECRET)],
     [`${API_KEY}%20`, idOfApiKey(`${SECRET}%20`)],
     [`header:authorization=Bearer ${SECRET}`, idOfApiKey(SECRET)],
+    [`header:x-api-key=${hashText('"a"')}`, idOfApiKey('"a"')],
     ['header:x-api-key=c2VjcmV0==', idOfApiKey('c2VjcmV0%3D%3D')],
     [`header:x-api-key='${SECRET}"`, idOfApiKey(`'${SECRET}"`)],
     ['ip=203.0.113.7\n', 'ip=203.0.113.7'],
@@ -138,12 +141,95 @@ const CLIENTS: Kind = {
     [`${API_KEY},jwt:sub=42`, /several clients/],
     [`${API_KEY} 203.0.113.0/24`, /several clients/],
     [`${API_KEY}, other-key`, /several clients/],
-    [`header:x-api-key="${SECRET}"`, /quotes.*hash/],
+    ...IN_QUOTES.map((key) => [`header:x-api-key=${key}`, /quotes.*hash/] as const),
     [`header:authorization=Bearer '${SECRET}'`, /quotes/],
     ['header:x-api-key=$(LEAKED_KEY)', /placeholder/],
     ['header:authorization=Bearer $LEAKED_KEY', /placeholder/],
     [`query:key:${SECRET}==`, /does not identify a client|source=value/],
   ],
+};
+
+/** What is pasted together with a key. A customer may have such a key, so it is not checked. */
+const PASTED_KEYS: Kind['bad'] = [
+  [`${SECRET},other`, /several keys.*%2C/],
+  [`${SECRET};other`, /several keys.*hash/],
+  [`${SECRET} other`, /several keys.*%20/],
+  [`Bearer ${SECRET},other`, /several keys/],
+  [`${SECRET};`, /punctuation.*hash/],
+  [`=${SECRET}`, /punctuation.*%3D/],
+  [`X-API-Key: ${SECRET}`, /name of a header/],
+  [`${SECRET}-1…`, /shortened/],
+  [`${SECRET}...wxyz`, /shortened/],
+];
+
+const BLOCKS: Kind = {
+  entrances: BLOCK_ENTRANCES,
+  good: [
+    ['header:x-api-key=%3Da%2Cb%20c', idOfApiKey('%3Da%2Cb%20c')],
+    [`header:x-api-key=${hashText('a;')}`, idOfApiKey('a;')],
+    ['header:x-api-key=id:secret', idOfApiKey('id:secret')],
+    ['header:x-api-key=undefined', idOfApiKey('undefined')],
+    [`header:authorization=Custom ${SECRET}`, idOfApiKey(SECRET)],
+    [`header:authorization=Token token="${SECRET}", nonce="1"`, idOfApiKey(SECRET)],
+    [`header:http_x_api_key=${hashText('a')}`, `header:http_x_api_key=${hashText('a')}`],
+    ...['node', 'GPTBot', 'Twitterbot/1.0'].map(
+      (name) => [exactUserAgent(name), `header:user-agent=${hashText(name)}`] as const,
+    ),
+  ],
+  bad: [
+    ...PASTED_KEYS.map(([key, refusal]) => [`header:x-api-key=${key}`, refusal] as const),
+    [`header:authorization=Bearer ${SECRET} other`, /several keys/],
+    [`header:HTTP_X_API_KEY=${SECRET}`, /header:x-api-key/],
+    ['header:user-agent=GPTBot', /\*GPTBot\*.*hash/],
+    ['header:user-agent=Bytespider', /whole user agent/],
+  ],
+};
+
+/** Keys that a script or a spreadsheet has written in place of the real key. */
+const MISSING_KEYS: Kind['bad'] = [
+  ['$KEY', /placeholder/],
+  // biome-ignore lint/suspicious/noTemplateCurlyInString: a shell has not replaced this
+  ['${KEY}', /placeholder/],
+  ['undefined', /missing value/],
+  ['Bearer null', /missing value/],
+  ['#NV', /missing value/],
+  ...IN_QUOTES.map((key) => [key, /quotes/] as const),
+];
+
+const NEW_KEYS: Kind = {
+  entrances: {
+    'a registration': async (key, instance) => {
+      const reply = await instance.admin('POST', '/v1/customers', { key });
+      return inAdminApi(reply, async () => key);
+    },
+    'a rotation': async (key, { admin }) => {
+      await admin('PUT', '/v1/customers/old', {});
+      const reply = await admin('POST', '/v1/customers/old/rotate', { key, grace: '0s' });
+      await admin('DELETE', '/v1/customers/old');
+      return inAdminApi(reply, async () => key);
+    },
+    'a CSV import': async (key, { admin }) => {
+      const reply = await admin('POST', '/v1/customers/import', {
+        customers: [{ key }],
+        dryRun: true,
+      });
+      const [result] = (reply.json() as { customers: EntryResult[] }).customers;
+      return result?.error === undefined ? { meaning: key } : { refusal: result.error };
+    },
+  },
+  // A key can be registered only once, so `test/admin/new-keys.test.ts` has the good ones.
+  good: [],
+  bad: [...MISSING_KEYS, [API_KEY, /its source|is an ID/], [`X-API-Key:${SECRET}`, /its source/]],
+};
+
+const NAMES_OF_CUSTOMERS: Kind = {
+  entrances: { 'the admin API': recordEntrance('/v1/customers') },
+  good: [
+    [`header:x-api-key=${hashText('$KEY')}`, idOfApiKey('$KEY')],
+    ['jwt:sub=nan', 'jwt:sub=nan'],
+    ['#a1,b;', idOfApiKey('#a1%2Cb;')],
+  ],
+  bad: MISSING_KEYS,
 };
 
 const formatMatch = (config: Config): string => String(limitOf(config).match[0]?.[0]?.patterns);
@@ -211,7 +297,7 @@ const OVERRIDE_KEYS: Kind = {
     [`${SECRET}\n`, hashText(SECRET)],
     [API_KEY, hashText(SECRET)],
     [idOfApiKey(SECRET), hashText(SECRET)],
-    ['two words', hashText('two%20words')],
+    ['two%20words', hashText('two%20words')],
     ['jwt:sub%3D42', hashText('jwt:sub%3D42')],
     ['ip=192.0.2.7', 'ip=192.0.2.7'],
   ],
@@ -219,7 +305,8 @@ const OVERRIDE_KEYS: Kind = {
     [`${SECRET} `, /white space/],
     [`header:x-api-key= ${SECRET}`, /white space/],
     [`${SECRET} ip=192.0.2.7`, /several clients/],
-    [`header:x-api-key="${SECRET}"`, /quotes/],
+    ...IN_QUOTES.map((key) => [`header:x-api-key=${key}`, /quotes/] as const),
+    ...PASTED_KEYS,
     [`jwt:sub=${SECRET}`, /names another source.*%3D/],
     ['192.0.2.7', /prefix ip=/],
   ],
@@ -574,6 +661,9 @@ const SECRETS: Kind = {
 /** All kinds, by their name. */
 export const KINDS: Readonly<Record<string, Kind>> = {
   'a client': CLIENTS,
+  'a block': BLOCKS,
+  'the literal key of a new customer': NEW_KEYS,
+  'the name of a new customer': NAMES_OF_CUSTOMERS,
   'a pattern for the user agent': USER_AGENT_PATTERNS,
   'the key of an override': OVERRIDE_KEYS,
   'the key of a limit': KEYS,

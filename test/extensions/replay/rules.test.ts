@@ -154,8 +154,8 @@ describe('a replay of blocked and exempt clients', () => {
   }
 
   it('reports the entries that the log cannot show', async () => {
-    const lists = { exempt: ['header:x-api-key=monitor'], block: ['header:user-agent=BadBot'] };
-    const log = [...lines(3), ...lines(1, { agent: 'BadBot' })];
+    const lists = { exempt: ['header:x-api-key=monitor'], block: ['header:user-agent=BadBot/1.0'] };
+    const log = [...lines(3), ...lines(1, { agent: 'BadBot/1.0' })];
     const report = await replayedWith({ ...lists, routes, limits: { app } }, log);
 
     assert.equal(report.result.blocked, 1);
