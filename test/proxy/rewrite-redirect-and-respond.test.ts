@@ -67,7 +67,11 @@ describe('routes', () => {
           },
         }),
         { match: { path: '/down' }, upstream: 'down', responseHeaders: { set: HSTS } },
-        forwarded('/limited', { name: 'limited', limits: ['one'], responseHeaders: { set: { ...HSTS, ...CORS } } }),
+        forwarded('/limited', {
+          name: 'limited',
+          limits: ['one'],
+          responseHeaders: { set: { ...HSTS, ...CORS } },
+        }),
         host('www.example.com', {
           redirect: { to: 'https://example.com' },
           responseHeaders: { set: HSTS },

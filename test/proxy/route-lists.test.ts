@@ -129,7 +129,10 @@ test('all combinations of hosts and paths share one name and one position', asyn
   assert.equal((await gateway.get('/signup', 'c.com')).status, 200);
 
   const metrics = await request({ port: gateway.app.adminPort, path: '/metrics' });
-  const names = Array.from(metrics.text().matchAll(/route="(auth|route-\d+)"/g), ([, name]) => name);
+  const names = Array.from(
+    metrics.text().matchAll(/route="(auth|route-\d+)"/g),
+    ([, name]) => name,
+  );
   assert.deepEqual(new Set(names), new Set(['auth', 'route-2']));
 });
 
