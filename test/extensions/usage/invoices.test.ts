@@ -262,7 +262,7 @@ describe('the usage list', () => {
   it('has the quota of an override that is written with Bearer', async () => {
     const overrides = [
       { key: 'Bearer partner', rate: '50/1mo' },
-      { key: 'partner', rate: '70/1mo' },
+      { key: 'partner*', rate: '70/1mo' },
     ];
     await using redis = await startRedis();
     await using app = await startInProcess({

@@ -27,7 +27,7 @@ it('the list has exactly the thresholds of the rule file, with their defaults', 
 it('the unit of a threshold fits its expression, and limits a share or a quantile', () => {
   for (const { name, expression, threshold } of alerts) {
     const { unit = '', below = Number.POSITIVE_INFINITY } = THRESHOLDS[name] ?? {};
-    const isShare = /:ratio_| \/ /.test(expression);
+    const isShare = /:ratio_|_ratio\b| \/ /.test(expression);
     const isQuantile = /:p99_|histogram_quantile/.test(expression);
     assert.equal(unit.startsWith('share'), isShare, name);
     assert.equal(unit.startsWith('seconds'), isQuantile, name);
