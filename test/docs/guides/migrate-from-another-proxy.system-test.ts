@@ -45,7 +45,12 @@ function startSluice(recipe: string): Promise<RunningApp> {
   const { limits } = parse(recipe.replace(/rate: \w+\/\w+/, 'rate: 1/1d')) as { limits: object };
   return startInProcess({
     upstreams: { app: { servers: [application.url] } },
-    routes: HOSTS.map((host) => ({ match: { host }, upstream: 'app', limits: ['per-client'] })),
+    routes: HOSTS.map((host) => ({
+      name: host,
+      match: { host },
+      upstream: 'app',
+      limits: ['per-client'],
+    })),
     limits,
   });
 }
