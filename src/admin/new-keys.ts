@@ -9,6 +9,7 @@ import { isPlaceholder } from '../config/secrets.ts';
 import { hasHeaderName, isQuoted } from '../config/stray-text.ts';
 import type { ListingError } from '../config/user-agent-patterns.ts';
 import { readClientOrId } from '../customers/client-id.ts';
+import { withoutBearer } from '../request/credential-sources.ts';
 import { FORMULA, MISSING_VALUE } from './import-entries.ts';
 
 /** Returns why anybody could guess a key, or `undefined` if nothing is wrong. */
@@ -48,7 +49,7 @@ function hasSource(key: string): boolean {
 
 /** Returns `undefined` for a value that clients must prove, such as a claim. */
 function chosenKeyOf({ source, value }: ClientPattern): string | undefined {
-  return KEY_SOURCES[source.kind].choice === 'free' ? value.replace(/^Bearer +/i, '') : undefined;
+  return KEY_SOURCES[source.kind].choice === 'free' ? withoutBearer(value) : undefined;
 }
 
 function escapeHintOf({ source }: ClientPattern): string {
