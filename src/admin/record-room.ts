@@ -25,7 +25,7 @@ import { OLD_SPACE_SHARE } from '../overload/memory-limits.ts';
 const MIB = 1024 ** 2;
 /** The heap of an instance with the chart's defaults. */
 const BASE_HEAP_BYTES = 256 * MIB;
-/** This is about 160,000 keys in teams of five. It leaves a third of that heap for requests. */
+/** The bound at that heap: about 160,000 keys in teams of five, with room left for requests. */
 const BASE_MAX_BYTES = 110 * MIB;
 /** Imports stop at this share of the bound, and single changes log a warning above it. */
 const IMPORT_SHARE = 0.8;

@@ -49,7 +49,7 @@ export function secretPartsOf(value: string): SecretPart[] {
   if (randomWords.length > MAX_RANDOM_WORDS) return [{ text: value, replacement: HIDDEN }];
   for (const word of randomWords) parts.push({ text: word, replacement: HIDDEN });
 
-  // Parts can overlap, and a long part is no longer found once a piece of it is replaced.
+  // Parts can overlap. Replacing a short part first would keep the long one from matching.
   return parts.sort((a, b) => b.text.length - a.text.length);
 }
 

@@ -9,7 +9,7 @@
 import { CST, Lexer } from 'yaml';
 
 /**
- * The most tokens of a configuration, which is enough for 10,000 overrides. A loaded token takes up
+ * The most tokens of a configuration, which is enough for 11,000 overrides. A loaded token takes up
  * to 300 bytes, and during a reload, a heap of 256 MB holds two configurations and the records. The
  * limit does not grow with the heap, so that `sluice check` gives the same answer on a developer's
  * machine as in a pod.
