@@ -4,7 +4,9 @@ import { describe, it } from 'node:test';
 import { maxRecordBytes, RecordRoom } from '../../src/admin/record-room.ts';
 import { systemClock } from '../../src/base/clock.ts';
 import { silentLogger } from '../../src/base/logger.ts';
+import type { Customer, Team } from '../../src/customers/records/record.ts';
 import type { RecordVersion } from '../../src/customers/records/record-format.ts';
+import { bytesOfRecord } from '../../src/customers/records/record-size.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
@@ -162,6 +164,25 @@ describe('the size of the records', () => {
     // A supervisor has a large heap, but its workers get only half of their part of the memory.
     assert.equal(boundOf(1_024, 2_048), 220);
   });
+});
+
+it('the bounds hold the numbers of keys that input-limits.md gives', () => {
+  const customer: Customer = { label: 'Customer 123456', team: 'team-12345' };
+  const team: Team = { name: 'team-12345', label: 'Team 12345' };
+  const keyBytes = bytesOfRecord(`c:header:x-api-key=${hashText('key')}`, customer);
+  const withTeam = keyBytes + bytesOfRecord(`t:customer:team=${team.name}`, team) / 5;
+  const chart = { processBytes: 512 * MIB, oldSpaceBytes: 256 * MIB, semiSpaceBytes: 0 };
+  const maxBytes = maxRecordBytes(chart);
+  assert.ok(160_000 * withTeam <= maxBytes);
+
+  const room = new RecordRoom(
+    new Records(systemClock).replica,
+    maxBytes,
+    systemClock,
+    silentLogger,
+  );
+  room.checkImport(125_000 * withTeam);
+  assert.throws(() => room.checkImport(135_000 * withTeam), /88 MiB/);
 });
 
 it('an instance exports the share of the bound that its records use', async () => {
