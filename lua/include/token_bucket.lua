@@ -44,7 +44,7 @@ if code == 't' then
       local remaining = math.max(0, math.floor(level / window))
       local reset = 0
       if level < full then
-        reset = math.min(window, math.ceil((full - level) / limit) + level_at - now)
+        reset = math.ceil((full - level) / limit) + level_at - now
       end
       if allowed then
         return true, remaining, 0, reset, { level, level_at }

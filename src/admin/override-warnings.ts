@@ -187,7 +187,8 @@ function ratesOfPlan(
   return rates.length === 0 ? limit.rates : rates;
 }
 
-function ratesOfRecord({ rate = [] }: OverrideRecord, limit: LimitConfig): readonly Rate[] {
+/** Returns the rates that an override sets. */
+export function ratesOfRecord({ rate = [] }: OverrideRecord, limit: LimitConfig): readonly Rate[] {
   const parsed = [rate].flat().flatMap((text) => parseRate(text) ?? []);
   return boundedRates(parsed.map((each) => datedRate(each, limit)));
 }

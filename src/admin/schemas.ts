@@ -72,6 +72,9 @@ export const LimitSummarySchema = Type.Object({
   rates: Type.Array(Type.String(), {
     description: 'The rates, such as `100/1m`. All rates apply. Empty for a concurrency limit.',
   }),
+  burst: Type.Optional(
+    Type.Integer({ description: 'The size of a token bucket. Present only if the limit sets it.' }),
+  ),
   max: Type.Optional(
     Type.Integer({
       description:
@@ -129,13 +132,19 @@ export const Counter = Type.Object({
       description: 'The units allowed per window, or in flight for a concurrency limit.',
     }),
   ),
-  remaining: Type.Optional(Type.Number({ description: 'Units left.' })),
+  capacity: Type.Optional(
+    Type.Number({
+      description:
+        'The units of the full quota: the `burst` of a token bucket, and otherwise `limit`.',
+    }),
+  ),
+  remaining: Type.Optional(Type.Number({ description: 'The units of `capacity` that are left.' })),
   used: Type.Optional(
     Type.Number({
       description:
         'The units that the key has used, assuming that it has the largest plan. This field ' +
-        'replaces `policy`, `limit` and `remaining` if Sluice cannot determine the plan ' +
-        'from the key alone.',
+        'replaces `policy`, `limit`, `capacity` and `remaining` if Sluice cannot determine the ' +
+        'plan from the key alone.',
     }),
   ),
   reserved: Type.Optional(

@@ -137,7 +137,7 @@ function decide(
     allowed,
     remaining: Math.max(0, Math.floor(level / windowMs)),
     retryAfterMs,
-    resetMs: level === full ? 0 : Math.min(windowMs, Math.ceil((full - level) / limit) + at - now),
+    resetMs: level === full ? 0 : Math.ceil((full - level) / limit) + at - now,
     at,
     next: { level, at },
   };

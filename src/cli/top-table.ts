@@ -12,6 +12,7 @@ export interface ShownLimit {
   readonly ipv4Prefix?: number;
   readonly ipv6Prefix?: number;
   readonly rates: readonly string[];
+  readonly burst?: number;
   readonly max?: number;
   readonly mode: string;
   readonly sharing?: string;
@@ -194,12 +195,13 @@ function describeKey({ key, ipv4Prefix, ipv6Prefix }: ShownLimit): string {
 }
 
 function describe(limit: ShownLimit, { seconds }: Top): string {
-  const { name, rates, max, mode, planCount } = limit;
+  const { name, rates, burst, max, mode, planCount } = limit;
   const rule = max === undefined ? rates.join(' and ') || 'deny' : `${max} in flight`;
   const shadow = mode === 'shadow' ? ', shadow mode' : '';
   const noun = planCount === 1 ? 'plan' : 'plans';
   const plans = planCount === undefined ? '' : `, ${planCount} ${noun}`;
-  const settings = `${rule} by ${describeKey(limit)}${plans}${shadow}`;
+  const size = burst === undefined ? '' : ` (burst ${burst})`;
+  const settings = `${rule}${size} by ${describeKey(limit)}${plans}${shadow}`;
   return `${name}: ${settings}; last ${Math.round(seconds)} s`;
 }
 

@@ -9,6 +9,7 @@ describe('a key', () => {
   const counter = {
     policy: '100/1m sliding-window',
     limit: 100,
+    capacity: 100,
     remaining: 37,
     resetMs: 1500,
     present: true,

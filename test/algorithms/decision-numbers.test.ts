@@ -102,16 +102,22 @@ describe('the numbers of a decision', () => {
     });
   });
 
-  it('resetMs is the time until the full quota is available, and at most the window', () => {
+  it('resetMs is the time until the full quota is available, and at most a window that ends', () => {
     forEachDecision((sample) => {
       const { policy, now, state, decision } = sample;
       const after = decision.allowed ? decision.next : state;
       const { resetMs } = decision;
-      assert.ok(Number.isSafeInteger(resetMs) && resetMs >= 0 && resetMs <= policy.windowMs);
+      assert.ok(Number.isSafeInteger(resetMs) && resetMs >= 0);
+      const isBucket = policy.algorithm === 'token-bucket';
+      assert.ok(isBucket || resetMs <= policy.windowMs);
+      // A decision forgives the debt of a bucket above 2^52, which changes the time of its refill.
+      if (isBucket && resetMs * policy.limit >= 2 ** 52) return;
+
       const all = (wait: number): boolean => decide(sample, after, 0, now + wait).resetMs === 0;
       const full = (wait: number): boolean =>
         decide(sample, after, 0, now + wait).remaining === algorithmOf(policy).capacity(policy);
-      if (resetMs < policy.windowMs) assert.ok(all(resetMs) && full(resetMs), 'too early');
+      if (isBucket || resetMs < policy.windowMs)
+        assert.ok(all(resetMs) && full(resetMs), 'too early');
       if (resetMs > 0) assert.ok(!all(resetMs - 1), 'too late');
     });
   });

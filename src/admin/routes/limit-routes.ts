@@ -387,6 +387,7 @@ export function summarizeLimits(config: Config): LimitSummary[] {
     ...(limit.ipv4Prefix !== undefined && { ipv4Prefix: limit.ipv4Prefix }),
     ...(limit.ownIpv6Prefix !== undefined && { ipv6Prefix: limit.ownIpv6Prefix }),
     rates: limit.rates.map(formatRate),
+    ...(limit.burst !== undefined && { burst: limit.burst }),
     ...(limit.algorithm === 'concurrency' && { max: limit.max }),
     algorithm: limit.algorithm,
     sharing: limit.sharing,

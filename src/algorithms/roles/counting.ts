@@ -11,8 +11,8 @@ export interface CounterDecision<State> {
    */
   readonly retryAfterMs: number;
   /**
-   * Milliseconds until the full quota is available if nothing else is charged, at most the policy's
-   * window.
+   * Milliseconds until the full quota is available if nothing else is charged. It is at most the
+   * policy's window, except that a token bucket with a large burst or a debt takes longer.
    */
   readonly resetMs: number;
   /** Time of the charge, for a refund. Later than `now` if the clock was set back. */

@@ -58,7 +58,10 @@ export interface PolicyItem {
   readonly policy: string;
   /** The item of RateLimit up to the number of available units, such as `"per-client";a=`. */
   readonly available: string;
+  /** The units per window. */
   readonly quota: number;
+  /** The most units that can be available: the burst of a token bucket, and otherwise `quota`. */
+  readonly capacity: number;
   /** It is false for `concurrency`, because it is unknown when requests in flight end. */
   readonly timed: boolean;
   /** The milliseconds in which `quota` units are restored, or 0 if that is not continuous. */
@@ -85,6 +88,7 @@ export function policyItem(limit: string, policy: Policy, hasSeveralRates: boole
     policy: `${quotedName};q=${sfInteger(policy.limit)}${span}`,
     available: `${quotedName};a=`,
     quota: policy.limit,
+    capacity: algorithmOf(policy).capacity(policy),
     timed,
     refillMs: timed && !algorithmOf(policy).resetsAtOnce ? policy.windowMs : 0,
     isMoney: false,
@@ -138,7 +142,7 @@ export class RateLimitFields {
   // The most restrictive policy, for the legacy fields: one that denies, or the one with the
   // smallest remaining fraction.
   #share = Number.POSITIVE_INFINITY;
-  #quota = 0;
+  #capacity = 0;
   #remaining = 0;
   #resetMs = 0;
   #isMoney = false;
@@ -161,7 +165,7 @@ export class RateLimitFields {
   /** Adds a policy that denies the request, with the units left and the time until a retry. */
   addDenying(item: PolicyItem, remaining: number, retryAfterMs: number): void {
     this.violated.push(item.name);
-    if (item.isMoney) this.budget = { quota: item.quota, remaining: sfInteger(remaining) };
+    if (item.isMoney) this.budget = { quota: item.capacity, remaining: sfInteger(remaining) };
     // A denial always asks for a wait, as Retry-After does.
     this.#add(item, remaining, Math.max(1, retryAfterMs), false);
   }
@@ -169,7 +173,7 @@ export class RateLimitFields {
   #add(item: PolicyItem, remaining: number, resetMs: number, allowed: boolean): void {
     if (this.#style === 'none') return;
 
-    const { refillMs, quota } = item;
+    const { refillMs, quota, capacity } = item;
     let text = `${item.available}${sfInteger(remaining)}`;
     if (allowed && refillMs > 0) {
       text += `;w=${wholeSeconds((Math.max(1, remaining) * refillMs) / quota)}`;
@@ -181,11 +185,11 @@ export class RateLimitFields {
     if (this.#style === 'draft') return;
 
     // If several policies deny, the one with the longest retry time is the most restrictive.
-    const share = allowed ? remaining / quota : -1 - resetMs;
+    const share = allowed ? remaining / capacity : -1 - resetMs;
     if (share >= this.#share) return;
 
     this.#share = share;
-    this.#quota = quota;
+    this.#capacity = capacity;
     this.#remaining = remaining;
     this.#resetMs = resetMs;
     this.#isMoney = item.isMoney;
@@ -203,11 +207,11 @@ export class RateLimitFields {
     if (hasLegacy && this.#share !== Number.POSITIVE_INFINITY) {
       // Only the sum is rounded. Rounding its parts would make the time too early or too late.
       const originMs = style === 'legacy-unix' ? this.#clock.now() : 0;
-      out.push('X-RateLimit-Limit', String(this.#quota));
+      out.push('X-RateLimit-Limit', String(this.#capacity));
       out.push('X-RateLimit-Remaining', String(sfInteger(this.#remaining)));
       out.push('X-RateLimit-Reset', String(wholeSeconds(originMs + this.#resetMs)));
       if (this.#isMoney) {
-        out.push('X-RateLimit-Limit-Amount', formatMoney(this.#quota));
+        out.push('X-RateLimit-Limit-Amount', formatMoney(this.#capacity));
         out.push('X-RateLimit-Remaining-Amount', formatMoney(sfInteger(this.#remaining)));
       }
     }

@@ -110,6 +110,7 @@ describe('the key administration', () => {
         present: true,
         policy: '3/1s sliding-window',
         limit: 3,
+        capacity: 3,
       },
       {
         remaining: 99,
@@ -117,6 +118,7 @@ describe('the key administration', () => {
         present: true,
         policy: '100/1m sliding-window',
         limit: 100,
+        capacity: 100,
       },
     ];
     assert.deepEqual(await compiled.keys.peek('per-client', key), expected);
