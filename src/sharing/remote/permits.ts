@@ -1,17 +1,27 @@
 /** Keeps the permits of `concurrency` limits alive in the store while their requests run. */
 import { MIN_PERMIT_TTL_MS } from '../../algorithms/concurrency.ts';
 import type { Clock, Timer } from '../../base/clock.ts';
-import type { Check, Decision } from '../strategy.ts';
+import type { Check, Decision, Reservation } from '../strategy.ts';
 import type { SettleQueue } from './settle-queue.ts';
 
 /** The settings and dependencies of {@link Permits}. */
 export interface PermitsOptions {
   readonly clock: Clock;
   readonly queue: Pick<SettleQueue, 'register' | 'renew' | 'release'>;
-  /** Unique among all processes that share limits, and different after each start. */
+  /** Ends with a dot. It is unique among all processes, and different after each start. */
   readonly prefix: string;
   readonly liveProcesses: () => number;
 }
+
+/** Says that all permits of a process up to `lastSerial` have ended, except for `serials`. */
+export interface RunningPermits {
+  readonly prefix: string;
+  readonly lastSerial: number;
+  readonly serials: readonly number[];
+}
+
+/** The names of the permits of a group of checks. Checks of other algorithms have no name. */
+type PermitNames = readonly (string | undefined)[];
 
 /** A permit of a request in flight. */
 interface HeldPermit {
@@ -25,6 +35,10 @@ interface HeldPermit {
 const RENEW_MS = MIN_PERMIT_TTL_MS / 4;
 /** Nobody knows when a permit will be released, so denied clients are told to wait this long. */
 const RETRY_AFTER_MS = 1_000;
+/** The name of a permit is the prefix of its process, followed by a serial number in this base. */
+const SERIAL_RADIX = 36;
+/** Keeps {@link RunningPermits} below 200 kB. They say nothing about the permits after these. */
+const MAX_LISTED = 20_000;
 
 /**
  * The permits of this process's requests in flight. Renews them until the requests have ended, and
@@ -37,7 +51,11 @@ export class Permits {
   readonly #held = new Map<string, HeldPermit>();
   /** Number of held permits, by counter. */
   readonly #counts = new Map<string, number>();
+  /** The permits that the store was asked for, and may already have granted. */
+  readonly #undecided = new Set<PermitNames>();
   #serial = 0;
+  /** Monotonic time at which the TTL of every released permit has ended. */
+  #releasedExpireAt = Number.NEGATIVE_INFINITY;
   /** Active while there are permits. */
   #timer: Timer | undefined;
   /** Monotonic time before which no renewal is due. */
@@ -48,11 +66,32 @@ export class Permits {
   }
 
   /** Names of new permits for the checks of `concurrency` limits; undefined if there are none. */
-  namesFor(checks: readonly Check[]): readonly (string | undefined)[] | undefined {
+  namesFor(checks: readonly Check[]): PermitNames | undefined {
     if (!checks.some(({ policy }) => policy.algorithm === 'concurrency')) return undefined;
     return checks.map(({ policy }) =>
       policy.algorithm === 'concurrency' ? this.#nextName() : undefined,
     );
+  }
+
+  /** Lets new permits count as running until their checks have a decision. */
+  expect(names: PermitNames, reservation: Reservation | Promise<Reservation>): void {
+    if (!(reservation instanceof Promise)) return;
+    this.#undecided.add(names);
+    const onDecided = (): void => void this.#undecided.delete(names);
+    reservation.then(onDecided, onDecided);
+  }
+
+  /** Lists the running permits. Returns undefined if no store can still have a released permit. */
+  running(): RunningPermits | undefined {
+    const { clock, prefix } = this.#options;
+    if (clock.monotonic() >= this.#releasedExpireAt) return undefined;
+
+    const undecided = [...this.#undecided].flat().filter((name) => name !== undefined);
+    const serials = [...this.#held.keys(), ...undecided]
+      .map((name) => splitPermitName(name).serial)
+      .sort((a, b) => a - b);
+    const firstUnlisted = serials[MAX_LISTED] ?? this.#serial + 1;
+    return { prefix, lastSerial: firstUnlisted - 1, serials: serials.slice(0, MAX_LISTED) };
   }
 
   /** Returns whether the request of a permit is still running. */
@@ -71,7 +110,7 @@ export class Permits {
 
   #nextName(): string {
     this.#serial += 1;
-    return this.#options.prefix + this.#serial.toString(36);
+    return this.#options.prefix + this.#serial.toString(SERIAL_RADIX);
   }
 
   /** Renews a permit that the store has granted, until {@link release}. */
@@ -93,7 +132,12 @@ export class Permits {
       if (left > 0) this.#counts.set(check.counter, left);
       else this.#counts.delete(check.counter);
     }
-    this.#options.queue.release(check, permit);
+    const { clock, queue } = this.#options;
+    if (check.policy.algorithm === 'concurrency') {
+      const expiresAt = clock.monotonic() + check.policy.permitTtlMs;
+      this.#releasedExpireAt = Math.max(this.#releasedExpireAt, expiresAt);
+    }
+    queue.release(check, permit);
   }
 
   /**
@@ -165,6 +209,13 @@ export class Permits {
       this.#renewAt = Math.min(this.#renewAt, held.renewAt);
     }
   }
+}
+
+/** Returns the two parts of the name of a permit. */
+export function splitPermitName(name: string): { prefix: string; serial: number } {
+  const serialAt = name.lastIndexOf('.') + 1;
+  const serial = Number.parseInt(name.slice(serialAt), SERIAL_RADIX);
+  return { prefix: name.slice(0, serialAt), serial };
 }
 
 /** A third of the TTL, to tolerate two lost renewals. */

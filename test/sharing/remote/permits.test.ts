@@ -7,6 +7,7 @@ import { describe, it } from 'node:test';
 import { MIN_PERMIT_TTL_MS } from '../../../src/algorithms/concurrency.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { Permits } from '../../../src/sharing/remote/permits.ts';
+import type { Reservation } from '../../../src/sharing/strategy.ts';
 import { check } from '../../support/conformance/strategy.ts';
 
 /** Holds one permit, and records when it was granted and renewed. */
@@ -83,5 +84,49 @@ describe('the share of one of three instances in an outage', () => {
 
   it('is at least one permit', () => {
     assert.equal(countAllowed(2), 1);
+  });
+});
+
+describe('the list of running permits', () => {
+  const permitTtlMs = 30_000;
+  const request = check({ algorithm: 'concurrency', limit: 10, permitTtlMs });
+
+  /** Returns permits of which the first has ended, and the second is running. */
+  function afterOneRelease() {
+    const clock = new VirtualClock();
+    const queue = { register: () => undefined, renew: () => undefined, release: () => undefined };
+    const permits = new Permits({ clock, queue, prefix: 'test.', liveProcesses: () => 1 });
+    const ended = permits.decideFallback(request).permit;
+    permits.decideFallback(request);
+    assert.ok(ended !== undefined);
+    assert.equal(permits.running(), undefined);
+    permits.release(request, ended);
+    return { clock, permits };
+  }
+
+  it('exists only until the released permits have expired', () => {
+    const { clock, permits } = afterOneRelease();
+    assert.deepEqual(permits.running(), { prefix: 'test.', lastSerial: 2, serials: [2] });
+    clock.advance(permitTtlMs);
+    assert.equal(permits.running(), undefined);
+  });
+
+  it('has a permit whose check is on its way, because the leader may have granted it', async () => {
+    const { permits } = afterOneRelease();
+    const reply = Promise.withResolvers<Reservation>();
+    permits.expect(permits.namesFor([request]) ?? [], reply.promise);
+    assert.deepEqual(permits.running(), { prefix: 'test.', lastSerial: 3, serials: [2, 3] });
+
+    reply.resolve({ allowed: false, decisions: [] });
+    await reply.promise;
+    assert.deepEqual(permits.running(), { prefix: 'test.', lastSerial: 3, serials: [2] });
+  });
+
+  it('says nothing about the permits that do not fit into it', () => {
+    const { permits } = afterOneRelease();
+    for (let i = 0; i < 21_000; i++) permits.decideFallback({ ...request, onFailure: 'allow' });
+    const running = permits.running();
+    assert.equal(running?.serials.length, 20_000);
+    assert.equal(running.lastSerial, running.serials.at(-1));
   });
 });

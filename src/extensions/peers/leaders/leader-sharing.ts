@@ -56,6 +56,7 @@ export class LeaderSharing {
       link,
       ledger: this.ledger,
       onTakeover: () => this.strategy.sendAfterTakeover(),
+      runningPermits: () => this.strategy.runningPermits(),
     });
     this.strategy = new RemoteStrategy({
       ...options,

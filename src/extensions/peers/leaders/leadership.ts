@@ -26,13 +26,14 @@ import type { Ledger } from './ledger.ts';
 import type { Claiming, LeaderContext, Leading, Partition } from './partition.ts';
 import { FOLLOWING, Partitions } from './partition.ts';
 import { Replication } from './replication.ts';
+import type { ReportsOptions } from './reports.ts';
 import { Reports } from './reports.ts';
 import type { Report } from './wire/messages.ts';
 import { Protocol } from './wire/messages.ts';
 import type { PeerLink } from './wire/peer-link.ts';
 
 /** The settings and dependencies of {@link Leadership}. */
-export interface LeadershipOptions {
+export interface LeadershipOptions extends Pick<ReportsOptions, 'runningPermits'> {
   readonly membership: Membership;
   /** The instances that may lead. The default is {@link AnnouncedPeers}. */
   readonly candidates: Candidates | undefined;
@@ -107,7 +108,7 @@ export class Leadership {
   #warnsFrom = Number.NEGATIVE_INFINITY;
 
   constructor(options: LeadershipOptions) {
-    const { membership, ledger, clock, random, onTakeover } = options;
+    const { membership, ledger, clock, random, onTakeover, runningPermits } = options;
     this.#logger = options.logger;
     this.#announced = new AnnouncedPeers(membership, clock);
     const candidates = options.candidates ?? this.#announced;
@@ -142,6 +143,7 @@ export class Leadership {
       onHeard: (from, report) => this.#reachability.heard(from.address, report),
       onLearned: (from, report) => this.#learned(from, report),
       onTakeover,
+      runningPermits,
     });
     this.#handover = new Handover({
       ...context,

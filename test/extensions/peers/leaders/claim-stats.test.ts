@@ -54,6 +54,7 @@ async function claimFromPeer(behavior: 'agrees' | 'refuses-one' | 'is-cut-off') 
     random: seededRandom(1),
     logger: silentLogger,
     onTakeover() {},
+    runningPermits: () => undefined,
   });
   void leadership.start();
   await bench.wait(sleep(bench.clock, FIRST_TICK_MS));

@@ -21,6 +21,7 @@ async function startLeader() {
     random: seededRandom(1),
     logger: silentLogger,
     onTakeover() {},
+    runningPermits: () => undefined,
   });
   await bench.wait(leadership.start());
   assert.equal(leadership.leads(PARTITION), true);

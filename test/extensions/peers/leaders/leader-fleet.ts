@@ -179,6 +179,7 @@ export class Leader {
       random: seededRandom(this.#fleet.instances.indexOf(this)),
       logger: silentLogger,
       onTakeover: () => this.takeovers++,
+      runningPermits: () => undefined,
     });
     link.on('call', (_from, body) => {
       const counter = String(listOf(body)[0]);

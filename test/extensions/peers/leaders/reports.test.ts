@@ -114,6 +114,7 @@ describe('a report with a lower term than the known one', () => {
         onHeard() {},
         onLearned() {},
         onTakeover() {},
+        runningPermits: () => undefined,
       });
     });
     bench.at(1).partition.state = { ...bench.at(1).lead(), termNumber: 2 };

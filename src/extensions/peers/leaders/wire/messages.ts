@@ -26,6 +26,7 @@ import {
   where,
 } from '../../../../base/json-readers.ts';
 import type { SavedCounter } from '../../../../sharing/counters-file.ts';
+import type { RunningPermits } from '../../../../sharing/remote/permits.ts';
 import type { Peer } from '../../peer.ts';
 import type { PeerLink } from './peer-link.ts';
 
@@ -70,6 +71,8 @@ export interface ReportHeartbeat {
   readonly digest: number;
   /** The digest of the last report that the sender has got from the receiver. */
   readonly ack: number | undefined;
+  /** Set while a permit that the sender has released could still be in a ledger. */
+  readonly permits: RunningPermits | undefined;
 }
 
 /** One of the partitions that a claim asks for. */
@@ -174,6 +177,11 @@ export interface Responses {
 const partition = where(count, (number) => number < PARTITIONS, 'has an unknown partition');
 /** The ledger validates the fields of each counter when it merges them. */
 const counters = array((value) => listOf(value) as SavedCounter);
+const runningPermits = object<RunningPermits>({
+  prefix: text,
+  lastSerial: count,
+  serials: array(count),
+});
 const term = object<Term>({ number: count, leader: text, backup: optional(text) });
 const page = object<Page>({ counters, nextOffset: optional(count) });
 
@@ -219,7 +227,11 @@ const claimAnswer = variants<ClaimAnswer>({
 
 const READ_MESSAGE: { readonly [K in keyof Messages]: Read<Messages[K]> } = {
   report,
-  heartbeat: object<ReportHeartbeat>({ digest: count, ack: optional(count) }),
+  heartbeat: object<ReportHeartbeat>({
+    digest: count,
+    ack: optional(count),
+    permits: optional(runningPermits),
+  }),
   ping: object({}),
   claim: object({ wanted: array(wantedPartition) }),
   copies: object({ partition }),
