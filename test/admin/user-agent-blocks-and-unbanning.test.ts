@@ -120,7 +120,7 @@ describe('the client of a user agent in /v1/crowd', () => {
 });
 
 describe('the block of a network', () => {
-  it('is refused with confirmed=false only if it may contain all clients', async () => {
+  it('needs a confirmation only if it may contain all clients', async () => {
     await using app = await startInProcess({
       trustedProxies: ['192.0.2.7'],
       routes: [{ respond: {} }],
@@ -130,13 +130,14 @@ describe('the block of a network', () => {
 
     const everybody = ['0.0.0.0/0', '::/0', '10.0.0.0/8', '2001::/16', '64:ff9b::b00:0/104'];
     for (const network of [...everybody, '192.0.2.0/24']) {
-      assert.equal(await put(network, '?confirmed=false'), 409, network);
+      for (const query of ['', '?confirmed=false', '?dryRun=true']) {
+        assert.equal(await put(network, query), 409, network + query);
+      }
       assert.equal((await call(app, 'GET', blockOf(network))).status, 404, network);
       assert.equal(await put(network, '?confirmed=true'), 200, network);
-      assert.equal(await put(network, ''), 200, network);
     }
     for (const client of ['10.0.0.0/9', '2001::/17', '192.0.3.0/24', '192.0.2.8', 'jwt:sub=a/8']) {
-      assert.equal(await put(client, '?confirmed=false'), 200, client);
+      assert.equal(await put(client, ''), 200, client);
     }
   });
 
