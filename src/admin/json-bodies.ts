@@ -36,11 +36,32 @@ export function acceptOnlyJson(app: FastifyInstance): void {
 }
 
 /**
- * Returns undefined if the body is not UTF-8. With replacement characters, the teams Müller and
- * Möller would get one name. A DELETE ignores its body.
+ * Refuses a body for a route that takes none. If `{"dryRun":true}` were ignored, a real deletion
+ * would look like a test. An empty value passes, because some client libraries always send one.
  */
-function decode(body: Buffer, { method, routeOptions }: FastifyRequest): string | undefined {
-  const fatal = method !== 'DELETE' && routeOptions.config.acceptsAnyEncoding !== true;
+export function refuseUnexpectedBodies(app: FastifyInstance): void {
+  app.addHook('preValidation', async ({ body, is404, routeOptions }) => {
+    if (isEmpty(body) || is404 || routeOptions.schema?.body !== undefined) return;
+
+    throw new ProblemError({
+      status: 400,
+      detail: 'this route takes no body; nothing was changed',
+      hint: 'send the request without a body; this route has no dry run',
+    });
+  });
+}
+
+function isEmpty(body: unknown): boolean {
+  if (body === undefined || body === null || body === '') return true;
+  return typeof body === 'object' && Object.keys(body).length === 0;
+}
+
+/**
+ * Returns undefined if the body is not UTF-8. With replacement characters, the teams Müller and
+ * Möller would get one name.
+ */
+function decode(body: Buffer, { routeOptions }: FastifyRequest): string | undefined {
+  const fatal = routeOptions.config.acceptsAnyEncoding !== true;
   try {
     return new TextDecoder('utf-8', { fatal }).decode(body);
   } catch {

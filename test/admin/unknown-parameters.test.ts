@@ -1,4 +1,4 @@
-/** A route that changes something refuses query parameters that it does not know. */
+/** A route that changes something refuses parameters and bodies that it does not know. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { Type } from 'typebox';
@@ -81,6 +81,49 @@ describe('an unknown query parameter', () => {
     await using running = await startAdminOnly();
     for (const path of ['/healthz', '/metrics', '/v1/limits']) {
       assert.equal((await running.call({ path: `${path}?a=1` })).status, 200, path);
+    }
+  });
+});
+
+describe('a body for a route that has none', () => {
+  const headers = { 'content-type': 'application/json' };
+
+  it('is refused by every such route', async () => {
+    await using running = await startAdminOnly();
+    const document = (await running.call({ path: '/openapi.json' })).json() as OpenApi;
+
+    for (const [template, operations] of Object.entries(document.paths)) {
+      for (const [name, operation] of Object.entries(operations)) {
+        if (name === 'get' || 'requestBody' in operation) continue;
+
+        const method = name.toUpperCase();
+        const path = template.replace(/\{\w+\}/g, 'a');
+        const reply = await running.call({ method, path, headers, body: '{"dryRun":true}' });
+        assert.equal(reply.status, 400, `${method} ${path}`);
+        assert.match(problemOf(reply).detail, /takes no body; nothing was changed/);
+      }
+    }
+  });
+
+  it('changes nothing with any content type, unless the body is empty', async () => {
+    let resets = 0;
+    await using running = await startAdminOnly({ keys: { reset: async () => ++resets > 0 } });
+    const statusOf = async (body: string, type?: string): Promise<number> => {
+      const fields = type === undefined ? {} : { 'content-type': type };
+      const { port } = running;
+      return (await request({ port, method: 'DELETE', path: KEY, headers: fields, body })).status;
+    };
+
+    for (const type of [undefined, 'text/plain', 'application/x-www-form-urlencoded']) {
+      assert.equal(await statusOf('{"dryRun":true}', type), 415, type);
+    }
+    for (const body of ['[1]', 'true', '"dryRun"']) {
+      assert.equal(await statusOf(body, 'application/json'), 400, body);
+    }
+    assert.equal(resets, 0);
+
+    for (const body of ['', '{}', ' { }\n', 'null', '[]', '""']) {
+      assert.equal(await statusOf(body, 'application/json'), 200, body);
     }
   });
 });
