@@ -13,7 +13,7 @@ import { hashText } from '../request/keys/key-hash.ts';
 import { escapeValue } from '../request/keys/key-text.ts';
 import type { AdminDeps } from './admin-deps.ts';
 import { membersOf } from './json-members.ts';
-import { refuseLabelAsCustomer } from './label-checks.ts';
+import { refuseLabelAsCustomer, requireLabels } from './label-checks.ts';
 import { RECORDS_PER_ITERATION } from './record-api.ts';
 import { checkAccents, idOfClient, invalid } from './record-checks.ts';
 
@@ -105,6 +105,8 @@ export async function checkImport(
   });
 
   refuseIfAny(entries.flatMap((entry) => problems.get(entry) ?? []));
+  for (const { name } of entries) requireLabels(name, deps);
+
   const updates = Array.from(
     values,
     ([client, value]): RecordUpdate<Customer> => ({

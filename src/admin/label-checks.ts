@@ -5,12 +5,14 @@
  * `PUT /v1/customers/ACME` would therefore leave the real customer unchanged, and would register
  * `ACME` as an API key that anybody can guess. Only new records are checked, and only names without
  * a source, so that a key that happens to equal a label can always be written.
+ * An expired customer keeps its label, because an operator who renews it makes the same mistake.
  */
 import type { KeySource } from '../config/config.ts';
 import { formatSource, identifiesClient } from '../config/key-sources.ts';
 import { clientId, isReadFrom } from '../customers/client-id.ts';
 import type { LabelIndex } from '../customers/records/label-index.ts';
 import type { OverrideId } from '../customers/records/record.ts';
+import type { Records } from '../customers/records/records.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
 import type { AdminDeps } from './admin-deps.ts';
 
@@ -30,8 +32,22 @@ export function refuseLabelAsCustomer(
   const [source] = config().customers ?? [];
   if (source === undefined || records.has({ kind: 'customer', client })) return;
 
-  const labeled = [...records.customersWithLabel(name), ...(imported?.clientsWith(name) ?? [])];
-  refuseLabel(name, source, labeled);
+  refuseLabel(name, source, records, imported);
+}
+
+/**
+ * Checks that the instance knows all labels, if a name could be one.
+ *
+ * @throws ProblemError 503 if the name has no source, and records may still be missing
+ */
+export function requireLabels(name: string, { records }: AdminDeps): void {
+  if (hasSource(name) || !records.awaitsFirstSync) return;
+
+  throw new ProblemError({
+    status: 503,
+    detail: 'this instance has not loaded its records yet, so it cannot tell a key from a label',
+    hint: 'try again, or write the source in front of the key, as in header:x-api-key=abc',
+  });
 }
 
 /**
@@ -41,12 +57,12 @@ export function refuseLabelAsCustomer(
  * @throws ProblemError 400 if the key is the label of a customer
  */
 export function refuseLabelAsKey(key: string, source: KeySource, { records }: AdminDeps): void {
-  const [other] = records.customersWithLabel(key);
+  const other = labeledCustomer(records.customersWithLabelEvenIfExpired(key), records);
   if (other === undefined) return;
 
   throw new ProblemError({
     status: 400,
-    detail: `this is the label of the customer ${other}, and not its key`,
+    detail: `this is the label of ${other}, and not its key`,
     hint: `change that customer, or name the source ${formatSource(source)} if this is a key`,
   });
 }
@@ -55,13 +71,10 @@ export function refuseLabelAsKey(key: string, source: KeySource, { records }: Ad
  * Checks each part of the key by which a request sets an override.
  *
  * @throws ProblemError 400 if the override is new, and a part that identifies customers is the
- *   label of another customer
+ *   label of another customer, and 503 if the instance cannot know that
  */
-export function refuseLabelAsOverride(
-  key: string,
-  id: OverrideId,
-  { records, config }: AdminDeps,
-): void {
+export function refuseLabelAsOverride(key: string, id: OverrideId, deps: AdminDeps): void {
+  const { records, config } = deps;
   if (records.has(id)) return;
 
   const { customers = [], limits } = config();
@@ -74,22 +87,46 @@ export function refuseLabelAsOverride(
 
     const client = clientId({ source, value: name });
     const namesCustomer = customers.some((each) => isReadFrom(client, each));
-    if (namesCustomer) refuseLabel(name, source, records.customersWithLabel(name));
+    if (!namesCustomer) continue;
+
+    requireLabels(name, deps);
+    refuseLabel(name, source, records);
   }
 }
 
-/** @param labeled the IDs of the customers whose label equals the name */
-function refuseLabel(name: string, source: KeySource, labeled: readonly string[]): void {
-  const hasSource = name.includes('=');
-  if (hasSource || labeled.length === 0) return;
+function refuseLabel(
+  name: string,
+  source: KeySource,
+  records: Records,
+  imported?: LabelIndex,
+): void {
+  if (hasSource(name)) return;
+
+  const stored = records.customersWithLabelEvenIfExpired(name);
+  const labeled = [...stored, ...(imported?.clientsWith(name) ?? [])];
+  if (labeled.length === 0) return;
 
   const client = clientId({ source, value: name });
-  const other = labeled.find((each) => each !== client);
+  const others = labeled.filter((each) => each !== client);
+  const other = labeledCustomer(others, records);
   if (other === undefined) return;
 
   throw new ProblemError({
     status: 400,
-    detail: `${JSON.stringify(name)} is the label of the customer ${other}, and not its key`,
+    detail: `${JSON.stringify(name)} is the label of ${other}, and not its key`,
     hint: `use that ID, or write ${formatSource(source)}=${name} if this really is a key`,
   });
+}
+
+function hasSource(name: string): boolean {
+  return name.includes('=');
+}
+
+/** Names one of the customers with a label. It is an expired customer only if all have expired. */
+function labeledCustomer(clients: readonly string[], records: Records): string | undefined {
+  const hasExpired = (client: string): boolean =>
+    records.has({ kind: 'customer', client }) && records.ofClient('customer', client) === undefined;
+  const current = clients.find((client) => !hasExpired(client));
+  if (current !== undefined) return `the customer ${current}`;
+  return clients.length === 0 ? undefined : `the expired customer ${clients[0]}`;
 }

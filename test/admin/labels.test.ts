@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
+import { validateConfig } from '../../src/config/load-config.ts';
+import { Records } from '../../src/customers/records/records.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { problemOf } from '../support/instances/admin-server.ts';
+import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
 
 const ACME = `credential=${hashText('secret')}`;
@@ -79,7 +81,7 @@ describe('the label of a customer', () => {
     }
   });
 
-  it('is accepted when its last customer has been renamed, deleted or has expired', async () => {
+  it('is accepted when its last customer has been renamed or deleted', async () => {
     await using instance = await startWithAcme();
     const tryLabel = async () => (await instance.admin('PUT', '/v1/customers/ACME', {})).status;
     await instance.admin('PUT', '/v1/customers/second', { label: 'ACME' });
@@ -89,8 +91,47 @@ describe('the label of a customer', () => {
     await instance.admin('DELETE', '/v1/customers/second');
     assert.equal(await tryLabel(), 400);
 
-    const expires = new Date(systemClock.now() - 60_000).toISOString();
-    await instance.admin('PUT', '/v1/customers/third', { label: 'ACME', expires });
+    await instance.admin('DELETE', '/v1/customers/third');
     assert.equal(await tryLabel(), 200);
+  });
+
+  it('is refused if its customer has expired, but can pass to a new customer', async () => {
+    await using instance = await startWithAcme();
+    const expires = new Date(systemClock.now() - 60_000).toISOString();
+    await instance.admin('PUT', '/v1/customers/secret', { label: 'ACME', expires });
+
+    for (const [method, path, body] of [
+      ['PUT', '/v1/customers/ACME', { plan: 'pro' }],
+      ['PUT', '/v1/customers', { customers: { ACME: {} } }],
+      ['POST', '/v1/customers', { key: 'ACME' }],
+      ['POST', '/v1/customers/import', { customers: [{ key: 'ACME' }] }],
+      ['PUT', '/v1/limits/api/overrides/ACME', UNLIMITED],
+    ] as const) {
+      const reply = await instance.admin(method, path, body);
+      assert.match(reply.text(), /is the label of (the expired|another) customer/, path);
+    }
+    assert.equal(await instance.statusOf('ACME'), 401);
+
+    await instance.admin('PUT', '/v1/customers/second', { label: 'ACME' });
+    const { detail } = problemOf(await instance.admin('PUT', '/v1/customers/ACME', {}));
+    assert.ok(detail.includes(`the customer credential=${hashText('second')}`), detail);
+  });
+
+  it('is not taken for a key while the instance lacks its records', async () => {
+    const loaded = validateConfig(SHOP, '');
+    assert.ok('config' in loaded);
+    const records = new Records(systemClock);
+    records.expectSync(Promise.withResolvers<void>().promise);
+    await using admin = await startAdminOnly({ config: () => loaded.config, records });
+    const put = async (path: string, value: object = {}): Promise<number> => {
+      const headers = { 'content-type': 'application/json' };
+      return (await admin.call({ method: 'PUT', path, headers, body: JSON.stringify(value) }))
+        .status;
+    };
+
+    assert.equal(await put('/v1/customers/ACME'), 503);
+    assert.equal(await put('/v1/customers', { customers: { ACME: {} } }), 503);
+    assert.equal(await put('/v1/customers/header:x-api-key=secret'), 200);
+    assert.equal(await put('/v1/blocked/header:x-api-key=secret'), 200);
   });
 });

@@ -457,12 +457,17 @@ export class Records {
 
   /** Returns the IDs of the unexpired customers that have this label, ignoring case. */
   customersWithLabel(label: string): string[] {
+    const clients = this.customersWithLabelEvenIfExpired(label);
+    return clients.filter((client) => this.ofClient('customer', client) !== undefined);
+  }
+
+  /** Returns the IDs of all customers that have this label, ignoring case. */
+  customersWithLabelEvenIfExpired(label: string): string[] {
     if (this.#labels === undefined) {
       this.#labels = new LabelIndex();
       for (const [client, customer] of this.#clients.customer) this.#labels.add(client, customer);
     }
-    const clients = this.#labels.clientsWith(label);
-    return clients.filter((client) => this.ofClient('customer', client) !== undefined);
+    return this.#labels.clientsWith(label);
   }
 
   /** Returns the override of a limit for the key with this ID. */
