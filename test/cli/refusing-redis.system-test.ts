@@ -101,6 +101,18 @@ describe('sluice quota while Redis refuses writes', () => {
     assert.equal(await shop.send(), 200);
   });
 
+  it('does not deny a reset on an instance that has not noticed the failure', async () => {
+    await using shop = await start();
+    await using idle = await start(1, { redis: { url: shop.redis.url, timeout: PATIENCE } });
+    await shop.breakRedis(...FULL);
+    await eventually('the denial', async () => (await shop.send()) === 429);
+
+    const { stdout, stderr } = await idle.run('quota', CLIENT, '--limit=per-key', '--reset');
+    assert.doesNotMatch(stderr, /nothing to reset/);
+    assert.match(stdout + stderr, /Redis had no counter.*discard what they have counted/);
+    await eventually('the reset', async () => (await shop.send()) === 200);
+  });
+
   it('reports a reset that has failed', async () => {
     await using shop = await start();
     await shop.send();
