@@ -10,7 +10,9 @@ import { HASHED } from '../base/text/key-format.ts';
 import { parseDuration } from '../base/units.ts';
 import { listingErrorOf } from '../config/client-errors.ts';
 import type { ClientPattern, LimitConfig } from '../config/config.ts';
+import { COMBINED_VALUE, maskedParts } from '../config/copied-keys.ts';
 import { formatSource, readKeyPart, SEVERAL_PARTS } from '../config/key-sources.ts';
+import { isUserAgentPattern } from '../config/user-agent-patterns.ts';
 import { blockId, readBlockOrId, writtenId } from '../customers/client-id.ts';
 import { AdminResponseError, callAdmin, listClients } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
@@ -173,9 +175,29 @@ async function blocksOfHash(
  * @throws SluiceError SLUICE_USAGE if a block of the client would have no effect
  */
 async function checkClient(client: ClientPattern, admin: AdminListener): Promise<void> {
-  const limits = client.value.includes(',') ? await readLimitKeys(admin) : [];
-  const refusal = listingErrorOf('block', client, limits);
+  const refusal = listingErrorOf('block', client, []);
   if (refusal !== undefined) throw usageError(`${refusal.message} (${refusal.hint})`);
+
+  if (await isCombinedKey(client, admin)) {
+    throw usageError(`${COMBINED_VALUE.message} (${COMBINED_VALUE.hint})`);
+  }
+}
+
+/**
+ * Asks the instance whether a value has the form of a key with several parts. Unlike reading the
+ * limits, a dry run needs only the scope `block`. Any other failure is left to the real request.
+ */
+async function isCombinedKey(client: ClientPattern, admin: AdminListener): Promise<boolean> {
+  const masked = isUserAgentPattern(client) ? undefined : maskedParts(client.value);
+  if (masked === undefined) return false;
+
+  const name = encodeURIComponent(`${formatSource(client.source)}=${masked}`);
+  try {
+    await callAdmin(admin, `/v1/blocked/${name}?dryRun=true`, { method: 'PUT', body: {} });
+    return false;
+  } catch (error) {
+    return error instanceof AdminResponseError && error.detail === COMBINED_VALUE.message;
+  }
 }
 
 /**

@@ -6,7 +6,7 @@
 
 import { HASHED } from '../base/text/key-format.ts';
 import type { ClientPattern, KeySource } from './key-sources.ts';
-import { formatSource, SEVERAL_PARTS } from './key-sources.ts';
+import { formatSource, readSource, SEVERAL_PARTS } from './key-sources.ts';
 import type { ListingError } from './user-agent-patterns.ts';
 import { isUserAgentPattern } from './user-agent-patterns.ts';
 
@@ -28,6 +28,12 @@ export const INVALID_HASH: ListingError = {
     'once, such as header:x-api-key=sha256=…',
 };
 
+/** The error for a value with commas that has the form of a limit's key. */
+export const COMBINED_VALUE: ListingError = {
+  ...SEVERAL_PARTS,
+  hint: `${SEVERAL_PARTS.hint}, or write %2C for a comma that belongs to the value`,
+};
+
 /**
  * Returns why a block or an exemption of this client would have no effect, or `undefined` if
  * nothing is wrong. A key that is hashed as a whole looks like any other hash, and passes.
@@ -41,10 +47,26 @@ export function copiedKeyErrorOf(
 
   const hasParts = JOINED_PARTS.test(value);
   if (ANY_HASH.test(value)) return hasParts ? SEVERAL_PARTS : INVALID_HASH;
-  if (!hasParts || !Array.from(limits).some(({ key }) => fitsKey(client, key))) return undefined;
 
-  const hint = `${SEVERAL_PARTS.hint}, or write %2C for a comma that belongs to the value`;
-  return { ...SEVERAL_PARTS, hint };
+  const isCombined = hasParts && Array.from(limits).some(({ key }) => fitsKey(client, key));
+  return isCombined ? COMBINED_VALUE : undefined;
+}
+
+/**
+ * Replaces each part of a value that may be a key with several parts, so that it has no secret
+ * anymore, but {@link copiedKeyErrorOf} still has the same result. For example, `abc,jwt:sub=42`
+ * becomes `x,jwt:sub=x`. Returns `undefined` for any other value.
+ */
+export function maskedParts(value: string): string | undefined {
+  if (!JOINED_PARTS.test(value)) return undefined;
+
+  const masked = value.split(',').map((part) => {
+    if (!part.includes('=')) return 'x';
+
+    const name = part.slice(0, part.indexOf('='));
+    return typeof readSource(name) === 'object' ? `${name}=x` : 'x=x';
+  });
+  return masked.join(',');
 }
 
 /** Returns whether a part of a key has a hash that is cut short. A part with `*` is a pattern. */
