@@ -89,6 +89,28 @@ const KeyQuery = Type.Object({
   ),
 });
 
+/**
+ * Checks a key whose quota or ban a request resets.
+ *
+ * @throws ProblemError 400 if the key lacks its source, 409 if it means two clients, and 503 if the
+ *   store is unavailable
+ */
+async function refuseUnclearKey(
+  limit: string,
+  key: string,
+  state: 'quota' | 'ban',
+  deps: AdminDeps,
+): Promise<void> {
+  refuseRecordedKey(limit, key, deps);
+  if (!(await orUnavailable(deps.keys().isAmbiguous(limit, key, state)))) return;
+
+  throw new ProblemError({
+    status: 409,
+    detail: 'this means both an IP address and a client with that name; nothing was changed',
+    hint: 'write ip= in front of the address, or add ?exact=true for the client with that name',
+  });
+}
+
 /** Adds the route that ends the ban of a key. */
 export function banRoutes(app: AdminApp, deps: AdminDeps): void {
   app.delete(
@@ -113,13 +135,13 @@ export function banRoutes(app: AdminApp, deps: AdminDeps): void {
             },
             { description: 'The key is not banned.' },
           ),
-          ...problems(400, 401, 404, 503),
+          ...problems(400, 401, 404, 409, 503),
         },
       },
     },
     async ({ params: { limit, key }, query, by }) => {
       const options = { exact: query.exact === 'true' };
-      if (!options.exact) refuseRecordedKey(limit, key, deps);
+      if (!options.exact) await refuseUnclearKey(limit, key, 'ban', deps);
       const wasBanned = await orUnavailable(deps.keys().endBan(limit, key, options));
       if (wasBanned === undefined) throw new ProblemError(unknownLimit(limit, deps));
       // The log leaves out the key, which may be a credential.
@@ -198,13 +220,13 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
             },
             { description: 'The key has its full quota again, and is not banned.' },
           ),
-          ...problems(400, 401, 404, 503),
+          ...problems(400, 401, 404, 409, 503),
         },
       },
     },
     async ({ params: { limit, key }, query, by }) => {
       const options = { exact: query.exact === 'true' };
-      if (!options.exact) refuseRecordedKey(limit, key, deps);
+      if (!options.exact) await refuseUnclearKey(limit, key, 'quota', deps);
       const existed = await orUnavailable(deps.keys().reset(limit, key, options));
       if (existed === undefined) throw new ProblemError(unknownLimit(limit, deps));
       // Without the key, which may be a credential.
@@ -344,7 +366,9 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
           headers,
           clientIp: body.clientIp,
         });
-        const limits = await Promise.all(explanation.limits.map((each) => withState(each, deps)));
+        const limits = await Promise.all(
+          explanation.limits.map((each) => withState(each, explanation.clientIp, deps)),
+        );
         return { ...explanation, limits };
       } catch (error) {
         if (error instanceof SluiceError && error.code === 'SLUICE_USAGE') {
@@ -357,13 +381,15 @@ export function explainRoutes(app: AdminApp, deps: AdminDeps): void {
 }
 
 /** Adds the quota and the ban of the key. During an outage, they are left out. */
-async function withState(explained: ExplainedLimit, { keys, config }: AdminDeps) {
+async function withState(explained: ExplainedLimit, address: string, { keys, config }: AdminDeps) {
   const { limit, key, applies } = explained;
   if (key === undefined) return explained;
 
   try {
     const [quota, bannedMs] = await Promise.all([
-      applies ? keys().peek(limit, key, customersOf(config()), { exact: true }) : undefined,
+      applies
+        ? keys().peek(limit, key, customersOf(config()), { exact: true, address })
+        : undefined,
       keys().remainingBanMs(limit, key, { exact: true }),
     ]);
     return { ...explained, ...(quota && { quota }), ...(bannedMs > 0 && { bannedMs }) };
