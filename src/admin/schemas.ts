@@ -119,6 +119,13 @@ export const Override = Type.Object(
     max: Count,
     unlimited: Flag,
     deny: Flag,
+    unlessInFile: Type.Optional(
+      Type.Boolean({
+        description:
+          'If `true`, requests that match an override in the configuration file keep that ' +
+          'override, unless it is a final `*`.',
+      }),
+    ),
     expires: Expires,
   },
   { additionalProperties: false },

@@ -116,7 +116,7 @@ describe('sluice quota --rate', () => {
     assert.deepEqual([await shop.allowed('partner'), await shop.allowed()], [2, 0]);
   });
 
-  it('says that a pattern may apply to a label, and never prints the pattern', async () => {
+  it('keeps a pattern that may apply to a label, and never prints the pattern', async () => {
     await using shop = await start({ overrides: [{ key: 'sec*', rate: '2/1h' }] });
     assert.match((await shop.quota('secret', ...RAISE)).stderr, /nothing was changed.*file/);
 
@@ -125,7 +125,15 @@ describe('sluice quota --rate', () => {
     assert.match(stdout, /plan unknown/);
     assert.match(stderr, /warning: an override in the configuration file may apply/);
     assert.doesNotMatch(stdout + stderr, /sec\*/);
-    assert.equal(await shop.allowed(), 3);
+    assert.equal(await shop.allowed(), 2);
+    assert.match((await shop.quota('secret')).stdout, /0 of 2 left .*configuration file/);
+    assert.match((await shop.quota('secret', ...RAISE)).stderr, /nothing was changed.*file/);
+
+    await shop.admin('PUT', '/v1/customers/other', { label: 'Globex' });
+    assert.equal((await shop.quota('Globex', ...RAISE)).code, 0);
+    assert.equal(await shop.allowed('other'), 3);
+    assert.match((await shop.quota('Globex')).stdout, /3 used .*override until/);
+    assert.equal((await shop.quota('Globex', ...REMOVE)).code, 0);
   });
 
   it('does not lift a denial in the file, and says so', async () => {

@@ -108,7 +108,8 @@ export function whyNotChangeable(
   record: OverrideRecord | undefined,
   until: string | undefined,
 ): string | undefined {
-  if (isDeniedByFile === 'certainly' || (isInFile === 'certainly' && record === undefined)) {
+  const replacesFile = record !== undefined && !record.unlessInFile;
+  if (isDeniedByFile === 'certainly' || (isInFile === 'certainly' && !replacesFile)) {
     return (
       'the configuration file has an override for this client ' +
       '(change or remove it in the overrides setting of the limit)'

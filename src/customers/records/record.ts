@@ -71,6 +71,8 @@ export interface OverrideRecord extends RecordValue {
   readonly max?: number;
   readonly unlimited?: boolean;
   readonly deny?: boolean;
+  /** Lets each override in the file take precedence, except a final `*`. */
+  readonly unlessInFile?: boolean;
 }
 
 /** The type of the value for each kind of record that is about a client. */
