@@ -95,22 +95,18 @@ describe('a key with several parts, or a shortened hash', () => {
   it('is refused by sluice block with a token that may not read the limits', async () => {
     const token = 'a-token-that-may-only-block';
     const tokens = { oncall: { token, may: ['block'] } };
-    const limits = { api: { key: ['header:x-api-key', 'path'], rate: '100/1h' } };
-    await using app = await startInProcess({
-      ...CONFIG,
-      limits,
-      admin: { listen: '127.0.0.1:0', tokens },
-    });
+    const admin = { listen: '127.0.0.1:0', tokens };
+    await using app = await startInProcess({ ...CONFIG, customers: 'header:x-tenant', admin });
     const block = (client: string) =>
       runSluice(['block', client, '--admin', `127.0.0.1:${app.adminPort}`], {
         env: { SLUICE_ADMIN_TOKEN: token },
       });
 
-    const { code, stderr } = await block('header:x-api-key=secret,/orders');
+    const { code, stderr } = await block('header:x-tenant=acme,/orders');
     assert.equal(code, 2);
     assert.match(stderr, /several parts.*%2C/);
     for (const key of ['CN=shop,O=Acme', 'a,b,c', 'a%2Cb']) {
-      assert.equal((await block(`header:x-api-key=${key}`)).code, 0, key);
+      assert.equal((await block(`header:x-tenant=${key}`)).code, 0, key);
     }
   });
 
