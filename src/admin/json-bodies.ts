@@ -38,10 +38,11 @@ export function acceptOnlyJson(app: FastifyInstance): void {
 /**
  * Refuses a body for a route that takes none. If `{"dryRun":true}` were ignored, a real deletion
  * would look like a test. An empty value passes, because some client libraries always send one.
+ * So does a `reason`, because a note must not prevent a revocation.
  */
 export function refuseUnexpectedBodies(app: FastifyInstance): void {
   app.addHook('preValidation', async ({ body, is404, routeOptions }) => {
-    if (isEmpty(body) || is404 || routeOptions.schema?.body !== undefined) return;
+    if (asksForNothing(body) || is404 || routeOptions.schema?.body !== undefined) return;
 
     throw new ProblemError({
       status: 400,
@@ -51,17 +52,17 @@ export function refuseUnexpectedBodies(app: FastifyInstance): void {
   });
 }
 
-function isEmpty(body: unknown): boolean {
+function asksForNothing(body: unknown): boolean {
   if (body === undefined || body === null || body === '') return true;
-  return typeof body === 'object' && Object.keys(body).length === 0;
+  return typeof body === 'object' && Object.keys(body).every((name) => name === 'reason');
 }
 
 /**
  * Returns undefined if the body is not UTF-8. With replacement characters, the teams Müller and
- * Möller would get one name.
+ * Möller would get one name. A DELETE stores nothing from its body.
  */
-function decode(body: Buffer, { routeOptions }: FastifyRequest): string | undefined {
-  const fatal = routeOptions.config.acceptsAnyEncoding !== true;
+function decode(body: Buffer, { method, routeOptions }: FastifyRequest): string | undefined {
+  const fatal = method !== 'DELETE' && routeOptions.config.acceptsAnyEncoding !== true;
   try {
     return new TextDecoder('utf-8', { fatal }).decode(body);
   } catch {

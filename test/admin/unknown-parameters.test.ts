@@ -105,7 +105,7 @@ describe('a body for a route that has none', () => {
     }
   });
 
-  it('changes nothing with any content type, unless the body is empty', async () => {
+  it('changes nothing with any content type, unless the body is empty or a note', async () => {
     let resets = 0;
     await using running = await startAdminOnly({ keys: { reset: async () => ++resets > 0 } });
     const statusOf = async (body: string, type?: string): Promise<number> => {
@@ -117,12 +117,12 @@ describe('a body for a route that has none', () => {
     for (const type of [undefined, 'text/plain', 'application/x-www-form-urlencoded']) {
       assert.equal(await statusOf('{"dryRun":true}', type), 415, type);
     }
-    for (const body of ['[1]', 'true', '"dryRun"']) {
+    for (const body of ['[1]', 'true', '{"reason":"a","check":true}', '"dryRun"']) {
       assert.equal(await statusOf(body, 'application/json'), 400, body);
     }
     assert.equal(resets, 0);
 
-    for (const body of ['', '{}', ' { }\n', 'null', '[]', '""']) {
+    for (const body of ['', '{}', ' { }\n', '{"reason":"a"}', 'null', '[]', '""']) {
       assert.equal(await statusOf(body, 'application/json'), 200, body);
     }
   });
