@@ -149,8 +149,9 @@ describe('the scopes of admin tokens', () => {
       assert.match(refused.text(), /lacks the scope \\"all\\", which is needed because/);
       assert.equal((await call(app, 'block', 'GET', path)).status, 404, client);
 
-      assert.equal((await call(app, 'all', 'PUT', path)).status, 200, client);
-      assert.equal((await call(app, 'block', 'PUT', path)).status, 403, client);
+      const confirmed = `${path}?confirmed=true`;
+      assert.equal((await call(app, 'all', 'PUT', confirmed)).status, 200, client);
+      assert.equal((await call(app, 'block', 'PUT', confirmed)).status, 403, client);
       assert.equal((await call(app, 'block', 'DELETE', path)).status, 403, client);
       assert.equal((await call(app, 'all', 'DELETE', path)).status, 200, client);
     }

@@ -180,8 +180,8 @@ describe('the search for a client', () => {
     await call(app, 'DELETE', `/v1/limits/api/keys/${quota?.key}?exact=true`);
     assert.deepEqual([await status(app, ada), await status(app)], [200, 429]);
 
-    await call(app, 'DELETE', '/v1/limits/api/keys/127.0.0.1');
-    assert.equal(await status(app), 200);
+    await call(app, 'DELETE', '/v1/limits/api/keys/ip=127.0.0.1');
+    assert.deepEqual([await status(app, ada), await status(app)], [429, 200]);
   });
 
   it('does not show the ban of an address for a key that looks like it', async () => {
