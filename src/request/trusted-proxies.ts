@@ -51,9 +51,16 @@ export class TrustedProxies {
   /** Returns the addresses in the configured header, in the form of X-Forwarded-For. */
   #hopsIn(raw: readonly string[]): string {
     const text = joinedValues(raw, this.header);
-    return this.header === 'forwarded' ? forwardedHops(text) : text;
+    if (this.header === 'forwarded') return forwardedHops(text);
+    return this.header === 'cloudfront-viewer-address' ? text.replace(VIEWER_PORT, '') : text;
   }
 }
+
+/**
+ * Matches the port with which CloudFront ends each address, even an IPv6 address without brackets:
+ * `2001:db8::1:443`. In any other header, the `443` would be the last group of the address.
+ */
+const VIEWER_PORT = /:\d{1,5}(?=,|$)/g;
 
 /** Captures the client in one element of a Forwarded field. */
 const FOR_PARAMETER = /(?:^|;)\s*for=([^;]*)/i;

@@ -58,6 +58,45 @@ test('the header of a CDN names the client', () => {
     assert.equal(clientOf('x-real-ip', ...values), '10.0.0.1');
 });
 
+test('behind Google Cloud, the address of the load balancer must be trusted, too', () => {
+  const head = new RequestHead(['X-Forwarded-For', '6.6.6.6,1.2.3.4,203.0.113.10']);
+  const clientWith = (...trusted: readonly string[]): string =>
+    new TrustedProxies(new CidrSet(trusted), 'x-forwarded-for').clientOf('35.191.0.1', head);
+
+  assert.equal(clientWith('35.191.0.0/16', '203.0.113.10'), '1.2.3.4');
+  assert.equal(clientWith('35.191.0.0/16'), '203.0.113.10');
+});
+
+describe('CloudFront-Viewer-Address', () => {
+  const client = (...values: readonly string[]): string =>
+    clientOf('cloudfront-viewer-address', ...values);
+
+  test('ends with a port, also after an IPv6 address without brackets', () => {
+    assert.equal(client('1.2.3.4:46532'), '1.2.3.4');
+    assert.equal(client('2001:db9:1:2:3:4:5:6:46532'), '2001:db9:1:2:3:4:5:6');
+    assert.equal(client('2001:db9::1:46532'), '2001:db9::1');
+    assert.equal(client('2001:db9:::46532'), '2001:db9::');
+    assert.equal(client('[2001:db9::1]:46532'), '2001:db9::1');
+  });
+
+  test('has no port that becomes a part of the address', () => {
+    assert.equal(client('2001:db9::3:4:5:6:443'), '2001:db9::3:4:5:6');
+  });
+
+  test('is read from the right if it is repeated', () => {
+    assert.equal(client('6.6.6.6:1', '2001:db9::1:443'), '2001:db9::1');
+    assert.equal(client('2001:db9::1:443', '10.0.0.9:443'), '2001:db9::1');
+    for (const values of [[], [''], [':443']]) assert.equal(client(...values), '10.0.0.1');
+  });
+
+  test('is the only header in which an IPv6 address can end with a port', () => {
+    for (const header of ['x-forwarded-for', 'cf-connecting-ip']) {
+      assert.equal(clientOf(header, '2001:db9::1:443'), '2001:db9::1:443');
+      assert.equal(clientOf(header, '2001:db9::1:46532'), '10.0.0.1');
+    }
+  });
+});
+
 describe('Forwarded', () => {
   const client = (...values: readonly string[]): string => clientOf('forwarded', ...values);
 
