@@ -82,7 +82,7 @@ export class SampledTrace implements RequestTrace {
     const attempt: Attempt = { spanId, origin, from: at, to: at, status: 0, error: undefined };
     if (this.#attempts.length < MAX_ATTEMPTS) this.#attempts.push(attempt);
     this.#currentAttempt = attempt;
-    return traceFields(this.traceId, spanId, true, this.#options.caller?.state);
+    return traceFields(this.traceId, spanId, true, this.#options.caller);
   }
 
   attemptEnded(at: number, status: number, error: string | undefined): void {

@@ -9,6 +9,8 @@ export interface TraceContext {
   readonly traceId: string;
   readonly spanId: string;
   readonly sampled: boolean;
+  /** Whether the caller states that the trace ID is random, so that samplers can rely on it. */
+  readonly hasRandomId: boolean;
   /** The value of `tracestate`, which has data of tracing systems and is passed on unchanged. */
   readonly state: string | undefined;
 }
@@ -22,7 +24,9 @@ const TRACE_ID_DIGITS = 32;
 const SPAN_ID_DIGITS = 16;
 const NO_TRACE = '0'.repeat(TRACE_ID_DIGITS);
 const NO_SPAN = '0'.repeat(SPAN_ID_DIGITS);
-const SAMPLED_FLAG = 1;
+const SAMPLED_FLAG = 0b01;
+/** Level 2 of the standard defines this flag, which must stay with its trace ID. */
+const RANDOM_ID_FLAG = 0b10;
 
 const MAX_STATE_MEMBERS = 32;
 /** The standard asks for at least 512 characters. */
@@ -72,18 +76,29 @@ function parseContext(parent: string, state: string | undefined): TraceContext |
   if (version === '00' && laterFields !== undefined) return undefined;
   if (traceId === NO_TRACE || spanId === NO_SPAN) return undefined;
 
-  const sampled = (Number.parseInt(flags, 16) & SAMPLED_FLAG) === SAMPLED_FLAG;
-  return { traceId, spanId, sampled, state: state === undefined ? undefined : validState(state) };
+  const bits = Number.parseInt(flags, 16);
+  return {
+    traceId,
+    spanId,
+    sampled: (bits & SAMPLED_FLAG) !== 0,
+    hasRandomId: (bits & RANDOM_ID_FLAG) !== 0,
+    state: state === undefined ? undefined : validState(state),
+  };
 }
 
-/** Returns the header fields that pass a context on, as alternating names and values. */
+/**
+ * Returns the header fields that pass a context on, as alternating names and values. Unknown flags
+ * of the caller are cleared, as the standard requires.
+ */
 export function traceFields(
   traceId: string,
   spanId: string,
   sampled: boolean,
-  state: string | undefined,
+  caller: TraceContext | undefined,
 ): string[] {
-  const parent = `00-${traceId}-${spanId}-${sampled ? '01' : '00'}`;
+  const flags = (sampled ? SAMPLED_FLAG : 0) | (caller?.hasRandomId ? RANDOM_ID_FLAG : 0);
+  const parent = `00-${traceId}-${spanId}-0${flags}`;
+  const state = caller?.state;
   return state === undefined
     ? ['traceparent', parent]
     : ['traceparent', parent, 'tracestate', state];

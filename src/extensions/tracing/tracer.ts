@@ -7,6 +7,7 @@ import type { TracingConfig } from '../../config/config.ts';
 import { SampledTrace } from './sampled-trace.ts';
 import type { SpanExporterDeps } from './span-exporter.ts';
 import { SpanExporter } from './span-exporter.ts';
+import type { TraceContext } from './trace-context.ts';
 import { Ids, readTraceContext, traceFields } from './trace-context.ts';
 
 /** How long shutdown waits for the last spans to be exported. */
@@ -43,7 +44,7 @@ export class TracingEngine implements Tracer {
     const caller = readTraceContext(fields);
     const traceId = caller?.traceId ?? ids.trace();
     const isSampled = caller?.sampled ?? (this.#sample > 0 && this.#random.next() < this.#sample);
-    if (!isSampled) return new UnsampledTrace(traceId, caller?.state, ids);
+    if (!isSampled) return new UnsampledTrace(traceId, caller, ids);
     const epoch = this.#clock.now() - this.#clock.monotonic();
     return new SampledTrace({ traceId, caller, at, epoch, ids, spans: this.#spans });
   }
@@ -60,17 +61,17 @@ export class TracingEngine implements Tracer {
  */
 class UnsampledTrace implements RequestTrace {
   readonly traceId: string;
-  readonly #state: string | undefined;
+  readonly #caller: TraceContext | undefined;
   readonly #ids: Ids;
 
-  constructor(traceId: string, state: string | undefined, ids: Ids) {
+  constructor(traceId: string, caller: TraceContext | undefined, ids: Ids) {
     this.traceId = traceId;
-    this.#state = state;
+    this.#caller = caller;
     this.#ids = ids;
   }
 
   attempt(): readonly string[] {
-    return traceFields(this.traceId, this.#ids.span(), false, this.#state);
+    return traceFields(this.traceId, this.#ids.span(), false, this.#caller);
   }
 
   roundTrip(): void {}

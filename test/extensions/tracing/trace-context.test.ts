@@ -13,7 +13,13 @@ const stateOf = (...states: string[]) =>
 
 describe('traceparent', () => {
   it('is parsed as in the specification, and its field name is case-insensitive', () => {
-    const expected = { traceId: TRACE, spanId: SPAN, sampled: true, state: undefined };
+    const expected = {
+      traceId: TRACE,
+      spanId: SPAN,
+      sampled: true,
+      hasRandomId: false,
+      state: undefined,
+    };
     assert.deepEqual(read(PARENT), expected);
     assert.deepEqual(readTraceContext(['TraceParent', PARENT]), expected);
   });
@@ -66,6 +72,7 @@ describe('traceparent', () => {
         traceId: TRACE,
         spanId: SPAN,
         sampled: true,
+        hasRandomId: false,
         state: undefined,
       });
     }
@@ -111,8 +118,8 @@ describe('traceFields', () => {
   it('returns fields that readTraceContext parses to the same context', () => {
     for (const sampled of [true, false]) {
       for (const state of [undefined, 'a=1,b=2']) {
-        const context = { traceId: TRACE, spanId: SPAN, sampled, state };
-        assert.deepEqual(readTraceContext(traceFields(TRACE, SPAN, sampled, state)), context);
+        const context = { traceId: TRACE, spanId: SPAN, sampled, hasRandomId: !sampled, state };
+        assert.deepEqual(readTraceContext(traceFields(TRACE, SPAN, sampled, context)), context);
       }
     }
   });

@@ -199,6 +199,16 @@ describe('tracing', { concurrency: 4 }, () => {
     assert.deepEqual(spansOf(traceId), []);
   });
 
+  it('the random flag is forwarded, and unknown flags are not', async () => {
+    const forwardedFlags = { '02': '02', '03': '03', fd: '01', fe: '02' };
+    for (const [sent, forwarded] of Object.entries(forwardedFlags)) {
+      const { traceId, parent } = caller(sent);
+      await ask(`/plain/flags-${sent}`, parent);
+      const got = String(received.get(`/plain/flags-${sent}`)?.['traceparent']);
+      assert.match(got, new RegExp(`^00-${traceId}-[0-9a-f]{16}-${forwarded}$`));
+    }
+  });
+
   it('without a trace context, sample: 0 records nothing and forwards that decision', async () => {
     await request({ port: gateway.port, path: '/plain/alone', headers: { tracestate: 'a=1' } });
     assert.match(
