@@ -116,6 +116,18 @@ describe('the chart', { concurrency: 2 }, () => {
     assert.doesNotMatch(await notes('replicaCount=null,config.redis.instances=5'), request);
   });
 
+  for (const { service, policy } of [
+    { service: { type: 'LoadBalancer' }, policy: 'Local' },
+    { service: { type: 'LoadBalancer', externalTrafficPolicy: 'Cluster' }, policy: 'Cluster' },
+    { service: { type: 'NodePort' }, policy: undefined },
+    { service: {}, policy: undefined },
+  ]) {
+    it(`has the traffic policy ${policy} with ${JSON.stringify(service)}`, async () => {
+      const rendered = await render({ values: { service } });
+      assert.equal(at(rendered.one('Service', '-sluice'), 'spec', 'externalTrafficPolicy'), policy);
+    });
+  }
+
   it('sets the IP family policy of the service for clients', async () => {
     const service = { ipFamilyPolicy: 'PreferDualStack' };
     const rendered = await render({ values: { service } });

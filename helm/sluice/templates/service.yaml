@@ -14,7 +14,9 @@ spec:
   {{- with .Values.service.ipFamilyPolicy }}
   ipFamilyPolicy: {{ . | quote }}
   {{- end }}
-  {{- with .Values.service.externalTrafficPolicy }}
+  {{- /* With the policy Cluster, the pods would see the addresses of nodes instead of clients. */}}
+  {{- $defaultPolicy := eq .Values.service.type "LoadBalancer" | ternary "Local" "" }}
+  {{- with .Values.service.externalTrafficPolicy | default $defaultPolicy }}
   externalTrafficPolicy: {{ . | quote }}
   {{- end }}
   {{- with .Values.service.loadBalancerClass }}
