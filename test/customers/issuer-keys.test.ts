@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
+import dns from 'node:dns';
+import type { LookupFunction } from 'node:net';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { silentLogger } from '../../src/base/logger.ts';
+import { answerLookup } from '../../src/base/network/answer-lookup.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { IssuerKeys } from '../../src/customers/issuer-keys.ts';
+import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 /** Downloads keys from a server with this response, and returns the reasons in the warnings. */
@@ -43,17 +47,38 @@ test('any other failure of the jwks URL is logged with its status', async (t) =>
   assert.deepEqual(await reasonsFor(t, 204, { location: '/keys' }), ['status 204 instead of 200']);
 });
 
-test('a timeout at one of several IP addresses is logged with its remedy', async (t) => {
-  const cause = new AggregateError([
-    new Error('connect ETIMEDOUT 192.0.2.1:443'),
-    new Error('connect ENETUNREACH 2001:db8::1:443'),
-  ]);
-  t.mock.method(globalThis, 'fetch', () =>
-    Promise.reject(new TypeError('fetch failed', { cause })),
-  );
+test('an issuer that takes 400 ms to accept is reached although it has a second address', async (t) => {
+  await using issuer = await startIssuer();
+  const addresses = [
+    { address: '127.0.0.1', family: 4 },
+    { address: '::1', family: 6 },
+  ];
+  // After the event loop was blocked, Node.js runs its timer before it learns of the connection.
+  const lookUpAndBlock: LookupFunction = (_host, options, callback) => {
+    setImmediate(() => {
+      answerLookup(addresses, options, callback);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
+    });
+  };
+  t.mock.method(dns, 'lookup', lookUpAndBlock);
+  const url = issuer.jwt.jwks.replace('127.0.0.1', 'localhost');
+  const keys = new IssuerKeys(url, new VirtualClock(), silentLogger);
 
-  const reasons = (await reasonsFor(t, 200)).join();
-  assert.match(reasons, /ETIMEDOUT.*--network-family-autoselection-attempt-timeout=1000/);
+  await keys.start();
+  assert.equal(keys.failure, undefined);
+  assert.equal(keys.isLoaded, true);
+});
+
+test('a body that is cut off, or wrongly compressed, is a failed download', async () => {
+  for (const headers of [{ 'content-length': 100 }, { 'content-encoding': 'gzip' }]) {
+    await using server = await startUpstream((request, response) => {
+      response.writeHead(200, headers).write('{"keys":[]}', () => request.socket.end());
+    });
+    const keys = new IssuerKeys(server.url, new VirtualClock(), silentLogger);
+
+    await keys.start();
+    assert.match(String(keys.failure), /aborted|ECONNRESET|incorrect header/);
+  }
 });
 
 test('an invalid response from the jwks URL is not quoted', async (t) => {
