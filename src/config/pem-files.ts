@@ -118,27 +118,45 @@ export function hostsOf(certificate: string): readonly string[] {
   return Array.from(names.matchAll(/(?:^|, )DNS:([^,"]+)/g), ([, host = '']) => host.toLowerCase());
 }
 
-/** Returns the type of a certificate's key, such as `rsa` or `ec`. */
-export function keyTypeOf(certificate: string): string | undefined {
-  return new X509Certificate(certificate).publicKey.asymmetricKeyType;
+/** A certificate as PEM text, with its {@link hostsOf}. */
+interface HostsCertificate {
+  readonly cert: string;
+  readonly hosts: readonly string[];
 }
 
 /**
- * Whether certificates are alternatives for one site, such as one with RSA and one with ECDSA: all
- * have the same names, and each has another type of key.
+ * Groups the certificates that are alternatives for one site, such as one with RSA and one with
+ * ECDSA. Sites are in the order of their first certificates. Only certificates with equal hosts are
+ * parsed, because a listener may have hundreds.
  */
-export function areAlternatives([first, ...others]: readonly string[]): boolean {
-  if (first === undefined) return false;
+export function sitesOf<T extends HostsCertificate>(certificates: readonly T[]): T[][] {
+  const sites: T[][] = [];
+  const firstByHosts = new Map<string, T[]>();
+  for (const certificate of certificates) {
+    const hosts = certificate.hosts.toSorted().join();
+    const first = firstByHosts.get(hosts);
+    if (first?.every(({ cert }) => areAlternatives(cert, certificate.cert))) {
+      first.push(certificate);
+      continue;
+    }
 
-  const names = sortedNamesOf(first);
-  if (others.some((other) => sortedNamesOf(other) !== names)) return false;
-  const keyTypes = new Set([first, ...others].map(keyTypeOf));
-  return keyTypes.size === others.length + 1;
+    const site = [certificate];
+    sites.push(site);
+    if (first === undefined) firstByHosts.set(hosts, site);
+  }
+  return sites;
 }
 
-function sortedNamesOf(certificate: string): string {
-  const names = new X509Certificate(certificate).subjectAltName ?? '';
-  return names.toLowerCase().split(', ').sort().join();
+/** Whether two certificates have the same names, and different types of keys. */
+function areAlternatives(certificate: string, other: string): boolean {
+  const first = new X509Certificate(certificate);
+  const second = new X509Certificate(other);
+  const hasSameType = first.publicKey.asymmetricKeyType === second.publicKey.asymmetricKeyType;
+  return !hasSameType && sortedNamesOf(first) === sortedNamesOf(second);
+}
+
+function sortedNamesOf({ subjectAltName = '' }: X509Certificate): string {
+  return subjectAltName.toLowerCase().split(', ').sort().join();
 }
 
 function readText(file: string, kind: string): PemReading {

@@ -22,7 +22,6 @@ const WITHOUT_FIXTURE = [
   'too-many-errors',
   'listener-tls',
   'expired-certificate',
-  'mixed-key-types',
   'unused-certificate',
   'no-domains',
   'geoip-lacks-part',

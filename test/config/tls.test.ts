@@ -94,7 +94,7 @@ describe('the certificates for clients', () => {
     });
   });
 
-  it('cause a warning if they are never used, or if Node.js can mix them up', async () => {
+  it('cause a warning if they are never used', async () => {
     const [a, aAgain, aRsa, aAndB, b, bRsa] = await Promise.all([
       files.issue('a', 'DNS:a.test'),
       files.issue('a-again', 'DNS:a.test'),
@@ -109,8 +109,9 @@ describe('the certificates for clients', () => {
     assert.equal(warnings(a, b), '');
     assert.equal(warnings(a, aAndB), '');
     assert.match(warnings(a, aAgain), /^tls\/certificates\/1\/cert: .* never used.*$/);
-    assert.match(warnings(a, b, bRsa), /^tls\/certificates\/2\/cert: .* never used.*$/);
-    assert.match(warnings(a, bRsa), /^tls\/certificates\/1\/cert: .* a different key type.*$/);
+    assert.match(warnings(aAndB, bRsa), /^tls\/certificates\/1\/cert: .* never used.*$/);
+    assert.equal(warnings(a, b, bRsa), '');
+    assert.equal(warnings(a, bRsa), '');
   });
 
   it('need their own keys, which must not be encrypted', () => {

@@ -2,7 +2,7 @@
 import { systemClock } from '../../base/clock.ts';
 import { socketPath } from '../addresses.ts';
 import type { Address, KeySource } from '../config.ts';
-import { areAlternatives, belongTogether, expiredOn, hostsOf, keyTypeOf } from '../pem-files.ts';
+import { belongTogether, expiredOn, hostsOf, sitesOf } from '../pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from '../schema/shapes.ts';
 import { checkIssuerNames } from './check-issuers.ts';
 import type { ValidationContext } from './validation-context.ts';
@@ -66,43 +66,29 @@ export function checkListenerTls(
   if (valid.length === tls.certificates.length) warnIfNotServed(block, valid, context);
 }
 
-/**
- * Warns about certificates of a listener that clients do not get. Unless all are alternatives for
- * one site, each host gets the first certificate that names it.
- */
+/** Warns about certificates that no client gets. Each host gets the first site that names it. */
 function warnIfNotServed(
   block: string,
   certificates: readonly string[],
   context: ValidationContext,
 ): void {
-  const [first] = certificates;
-  if (first === undefined || areAlternatives(certificates)) return;
-
-  const defaultKeyType = keyTypeOf(first);
-  const servedHosts = new Set(hostsOf(first));
-  for (const [i, certificate] of certificates.entries()) {
-    if (i === 0) continue;
-    const path = `${block}/certificates/${i}/cert`;
-    const hosts = hostsOf(certificate);
-
-    if (hosts.every((host) => servedHosts.has(host))) {
-      const message =
-        'this certificate is never used, because earlier certificates already cover all of its ' +
-        'hosts';
-      const hint =
-        'remove it; you can combine RSA and ECDSA only if all listed certificates have the ' +
-        'same hosts';
-      warner(context, 'unused-certificate').atValue(path, message, hint);
-    } else if (keyTypeOf(certificate) !== defaultKeyType) {
-      // Node.js replaces the default certificate of a connection only with one of the same type.
-      // Otherwise, OpenSSL has both, and chooses by the client's preference instead of the host.
-      const message =
-        'this certificate has a different key type than the first certificate, so clients may ' +
-        'be served the first certificate instead';
-      const hint = 'use the same type of key, RSA or ECDSA, for all hosts';
-      warner(context, 'mixed-key-types').atValue(path, message, hint);
-    }
+  const listed = certificates.map((cert, i) => ({
+    cert,
+    hosts: hostsOf(cert),
+    path: `${block}/certificates/${i}/cert`,
+  }));
+  const servedHosts = new Set<string>();
+  for (const [i, site] of sitesOf(listed).entries()) {
+    const hosts = site.flatMap((certificate) => certificate.hosts);
+    const isUnused = i > 0 && hosts.every((host) => servedHosts.has(host));
     for (const host of hosts) servedHosts.add(host);
+    if (!isUnused) continue;
+
+    const message =
+      'this certificate is never used, because earlier certificates already cover all of its ' +
+      'hosts';
+    const hint = 'remove it; to offer both RSA and ECDSA, give two certificates the same hosts';
+    for (const { path } of site) warner(context, 'unused-certificate').atValue(path, message, hint);
   }
 }
 

@@ -34,6 +34,19 @@ export class ClientHello {
     return this.#buffer.subarray(0, this.#length);
   }
 
+  /** Returns the message without the headers of its records. Call it only after `complete`. */
+  message(): Buffer {
+    const message = Buffer.alloc(this.#messageBytes);
+    let length = 0;
+    let recordAt = 0;
+    while (recordAt < this.#recordAt) {
+      const contentAt = recordAt + RECORD_HEADER_BYTES;
+      recordAt = contentAt + this.#buffer.readUInt16BE(recordAt + RECORD_LENGTH_AT);
+      length += this.#buffer.copy(message, length, contentAt, recordAt);
+    }
+    return message;
+  }
+
   /** Adds received bytes. It must not be called again after `not-tls` or `invalid`. */
   add(chunk: Buffer): HelloState {
     this.#append(chunk);

@@ -21,7 +21,7 @@ export class PendingHello implements ConnectionProtocol {
   readonly #client: ClientConnection;
   readonly #owner: ConnectionOwner;
   readonly #handshake: NextStage;
-  readonly #beginHandshake: () => void;
+  readonly #beginHandshake: (hello: ClientHello) => void;
   readonly #hello = new ClientHello();
   /** The address as the connection limits count it, which for IPv6 is a network. */
   readonly #address: string;
@@ -36,7 +36,7 @@ export class PendingHello implements ConnectionProtocol {
     client: ClientConnection,
     owner: ConnectionOwner,
     handshake: NextStage,
-    beginHandshake: () => void,
+    beginHandshake: (hello: ClientHello) => void,
   ): () => void {
     const pending = new PendingHello(client, owner, handshake, beginHandshake);
     client.protocol = pending;
@@ -50,7 +50,7 @@ export class PendingHello implements ConnectionProtocol {
     client: ClientConnection,
     owner: ConnectionOwner,
     handshake: NextStage,
-    beginHandshake: () => void,
+    beginHandshake: (hello: ClientHello) => void,
   ) {
     this.#client = client;
     this.#owner = owner;
@@ -110,7 +110,7 @@ export class PendingHello implements ConnectionProtocol {
     runGuarded(this.#client, () => {
       socket.off('readable', this.#readable);
       socket.unshift(this.#hello.bytes);
-      this.#beginHandshake();
+      this.#beginHandshake(this.#hello);
     });
   };
 }

@@ -1,11 +1,12 @@
 /** Terminates TLS for client connections. */
+import assert from 'node:assert';
 import { hash } from 'node:crypto';
 import type { Socket } from 'node:net';
-import type { SecureContext, Server, TLSSocket, TlsOptions } from 'node:tls';
-import { createSecureContext, createServer } from 'node:tls';
+import type { Server, TLSSocket } from 'node:tls';
+import { createServer } from 'node:tls';
 import type { Clock } from '../../base/clock.ts';
-import type { ListenerTls } from '../../config/config.ts';
-import { areAlternatives } from '../../config/pem-files.ts';
+import type { ListenerCertificate, ListenerTls } from '../../config/config.ts';
+import { sitesOf } from '../../config/pem-files.ts';
 import { ArrivalTimer } from '../connections/arrival-timer.ts';
 import type {
   ClientCertificate,
@@ -16,7 +17,9 @@ import type {
 import { guardOf, runGuarded } from '../guard.ts';
 import { HeldBytes } from '../held-bytes.ts';
 import { HTTP_ERRORS } from '../problems/http-errors.ts';
+import type { ClientHello } from './client-hello.ts';
 import { PendingHello } from './pending-hello.ts';
+import { serverNameIn } from './server-name.ts';
 
 /**
  * All cipher suites of TLS 1.3, and the suites of TLS 1.2 that have forward secrecy and are allowed
@@ -38,12 +41,25 @@ const SESSION_CONTEXT_LENGTH = 32;
 /** The memory of OpenSSL and Node.js for a handshake, without the messages of the client. */
 const HANDSHAKE_BYTES = 60_000;
 
+/** The certificates for the same hosts. OpenSSL chooses the type of key that a client supports. */
+type Site = readonly ListenerCertificate[];
+
 /**
  * Accepts TLS connections with the certificates of one configuration. A changed configuration gets
  * a new acceptor, so that open connections keep their certificates.
+ *
+ * Each site has its own TLS server, which the ClientHello selects. `SNICallback` of Node.js cannot
+ * do this: it supplies only one certificate, and replaces the default certificate only if both have
+ * the same type of key. A host with RSA would get the ECDSA certificate of another host.
  */
 export class TlsAcceptor {
-  readonly #server: Server;
+  readonly #tls: ListenerTls;
+  readonly #defaultSite: Site;
+  /** The first site that names each host. It is empty if there is only one site. */
+  readonly #sitesByHost = new Map<string, Site>();
+  /** Servers are created on demand, because each takes about 1 ms. */
+  readonly #servers = new Map<Site, Server>();
+  #ticketKeys: Buffer;
   /**
    * The pending handshakes by their TCP or Unix sockets. Addresses cannot identify a connection:
    * a Unix socket has none, and the kernel forgets them at a reset.
@@ -54,20 +70,47 @@ export class TlsAcceptor {
    * @param ticketKeys 48 random bytes. Clients can resume sessions as long as these stay the same
    */
   constructor(tls: ListenerTls, ticketKeys: Buffer) {
-    const { certificates, clientCa, clientAuth } = tls;
-    // OpenSSL chooses between RSA and ECDSA by what the client supports. In Node.js, this works
-    // only for the default certificates, because `SNICallback` can supply just one certificate.
-    const isOneSite = areAlternatives(certificates.map(({ cert }) => cert));
-    const defaults = isOneSite ? certificates : certificates.slice(0, 1);
+    const sites = sitesOf(tls.certificates);
+    assert(sites[0] !== undefined, 'a listener has a certificate');
+    this.#tls = tls;
+    this.#ticketKeys = ticketKeys;
+    this.#defaultSite = sites[0];
+    for (const site of sites.length > 1 ? sites : []) {
+      for (const host of site.flatMap(({ hosts }) => hosts)) {
+        if (!this.#sitesByHost.has(host)) this.#sitesByHost.set(host, site);
+      }
+    }
+    // If OpenSSL refuses the default certificate, the start or the reload fails.
+    this.#serverOf(this.#defaultSite);
+  }
+
+  /** Returns the site for the host that a client requests, or else the default site. */
+  #siteFor(hello: ClientHello): Site {
+    const byHost = this.#sitesByHost;
+    const host = byHost.size === 0 ? undefined : serverNameIn(hello.message());
+    if (host === undefined) return this.#defaultSite;
+
+    // A wildcard stands for exactly one label.
+    const wildcard = `*${host.slice(host.indexOf('.'))}`;
+    return byHost.get(host) ?? byHost.get(wildcard) ?? this.#defaultSite;
+  }
+
+  #serverOf(site: Site): Server {
+    const server = this.#servers.get(site) ?? this.#createServer(site);
+    this.#servers.set(site, server);
+    return server;
+  }
+
+  #createServer(site: Site): Server {
+    const { clientCa, clientAuth } = this.#tls;
     const server = createServer({
-      ...contextOptions(defaults, clientCa),
+      ...contextOptions(site, clientCa),
       requestCert: clientCa !== undefined,
       // Clients without a valid certificate get an HTTP response that explains the problem. Most
       // clients report a failed handshake without a reason.
       rejectUnauthorized: false,
       ALPNProtocols: ['h2', 'http/1.1'],
-      ticketKeys,
-      ...(certificates.length > defaults.length && { SNICallback: this.#sniCallback(tls) }),
+      ticketKeys: this.#ticketKeys,
     });
 
     const requiresCertificate = clientCa !== undefined && clientAuth === 'required';
@@ -77,7 +120,7 @@ export class TlsAcceptor {
     server.on('tlsClientError', (error, socket) =>
       this.#continue(socket, (handshake) => handshake.failed(error)),
     );
-    this.#server = server;
+    return server;
   }
 
   /** Runs a step of the handshake on `socket`, which has no guard of its own until it succeeds. */
@@ -88,19 +131,11 @@ export class TlsAcceptor {
     else socket.on('error', () => {}).destroy();
   }
 
-  /** Returns the callback with which Node.js asks for the certificate of a host. */
-  #sniCallback(tls: ListenerTls): TlsOptions['SNICallback'] {
-    const contextFor = contextChooser(tls);
-    const acceptor = this;
-    // Node.js passes the socket only as `this`.
-    return function choose(this: TLSSocket, servername, onChosen) {
-      acceptor.#continue(this, () => onChosen(null, contextFor(servername)));
-    };
-  }
-
   /** Issues and accepts only session tickets that are encrypted with these 48 bytes. */
   useTicketKeys(keys: Buffer): void {
-    this.#server.setTicketKeys(keys);
+    if (keys === this.#ticketKeys) return;
+    this.#ticketKeys = keys;
+    for (const server of this.#servers.values()) server.setTicketKeys(keys);
   }
 
   /**
@@ -119,10 +154,10 @@ export class TlsAcceptor {
     });
     // Close the connection if the client disconnects during the handshake.
     socket.allowHalfOpen = false;
-    const leaveQueue = PendingHello.read(client, owner, handshake, () => {
+    const leaveQueue = PendingHello.read(client, owner, handshake, (hello) => {
       client.protocol = handshake;
       this.#handshakes.set(socket, handshake);
-      this.#server.emit('connection', socket);
+      this.#serverOf(this.#siteFor(hello)).emit('connection', socket);
     });
   }
 }
@@ -135,9 +170,7 @@ function transportOf(socket: TLSSocket): Socket {
   return Reflect.get(socket, '_parent');
 }
 
-type Certificate = ListenerTls['certificates'][number];
-
-function contextOptions(certificates: readonly Certificate[], clientCa: string | undefined) {
+function contextOptions(certificates: Site, clientCa: string | undefined) {
   return {
     cert: certificates.map(({ cert }) => cert),
     key: certificates.map(({ key }) => key),
@@ -164,32 +197,6 @@ function certificateOf(socket: TLSSocket): ClientCertificate | undefined {
       ? subjectAltName
       : subject.split('\n').reverse().join(',');
   return { subject: names, field: `:${raw.toString('base64')}:` };
-}
-
-/**
- * Returns a function that chooses the certificate for the host that a client names, or `undefined`
- * for the default certificate. It creates contexts on demand, because each takes about 1 ms.
- */
-function contextChooser({ certificates, clientCa }: ListenerTls) {
-  const byHost = new Map<string, Certificate>();
-  for (const certificate of certificates) {
-    for (const host of certificate.hosts) if (!byHost.has(host)) byHost.set(host, certificate);
-  }
-
-  const contexts = new Map<Certificate, SecureContext>();
-  return (servername: string): SecureContext | undefined => {
-    const host = servername.toLowerCase();
-    // A wildcard stands for exactly one label.
-    const certificate = byHost.get(host) ?? byHost.get(`*${host.slice(host.indexOf('.'))}`);
-    if (certificate === undefined) return undefined;
-
-    let context = contexts.get(certificate);
-    if (context === undefined) {
-      context = createSecureContext(contextOptions([certificate], clientCa));
-      contexts.set(certificate, context);
-    }
-    return context;
-  };
 }
 
 /** The stage of a connection in which OpenSSL performs the handshake. */

@@ -30,6 +30,7 @@ describe('ClientHello', () => {
         assert.equal(states.pop(), 'complete');
         assert.ok(states.every((state) => state === 'incomplete'));
         assert.deepEqual(hello.bytes, bytes);
+        assert.deepEqual(hello.message(), MESSAGE);
       }
     }
   });

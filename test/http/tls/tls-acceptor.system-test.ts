@@ -152,6 +152,35 @@ describe('a TLS listener', () => {
     }
   });
 
+  it('serves each host its own certificate if RSA and ECDSA keys are mixed', async (t) => {
+    const [a, b, cRsa, c] = await Promise.all([
+      files.issue('a', 'DNS:a.test'),
+      files.issueRsa('b', 'DNS:b.test'),
+      files.issueRsa('c-rsa', 'DNS:c.test'),
+      files.issue('c', 'DNS:c.test'),
+    ]);
+    const orders = [
+      { first: 'a', pairs: [a, b, cRsa, c] },
+      { first: 'b', pairs: [b, c, a, cRsa] },
+    ];
+
+    for (const { first, pairs } of orders) {
+      const { port } = await start(t, { tls: tlsWith(pairs) });
+      for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
+        const subject = async (servername: string, sigalgs?: string): Promise<unknown> => {
+          const options = { servername, sigalgs, maxVersion, rejectUnauthorized: false };
+          return (await handshake(t, port, options)).getPeerCertificate().subject.CN;
+        };
+        assert.equal(await subject('a.test'), 'a');
+        assert.equal(await subject('b.test'), 'b');
+        assert.equal(await subject('c.test', 'ecdsa_secp256r1_sha256'), 'c');
+        assert.equal(await subject('c.test', 'rsa_pss_rsae_sha256'), 'c-rsa');
+        assert.equal(await subject('elsewhere.test'), first);
+        assert.equal(await subject(''), first);
+      }
+    }
+  });
+
   it('accepts TLS 1.2 and 1.3, but nothing older', async (t) => {
     const { port } = await start(t);
     for (const version of ['TLSv1.2', 'TLSv1.3'] as const) {
@@ -188,6 +217,23 @@ describe('a TLS listener', () => {
       assert.equal(second.isSessionReused(), true, version);
     }
     assert.equal((await handshake(t, port)).getPeerCertificate().subject.CN, 'new');
+  });
+
+  it('uses the current ticket keys for every site', async (t) => {
+    const others = [await files.issue('a', 'DNS:a.test'), await files.issueRsa('b', 'DNS:b.test')];
+    const tls = tlsWith([files, ...others]);
+    const [issuing, resuming] = [await start(t, { tls }), await start(t, { tls })];
+    // One site has served a client before the keys are replaced, and the other has not.
+    await handshake(t, issuing.port, { servername: 'a.test' });
+    const keys = randomBytes(48);
+    for (const { gateway } of [issuing, resuming]) gateway.useTicketKeys(keys);
+
+    for (const servername of ['a.test', 'b.test']) {
+      const client = { servername, maxVersion: 'TLSv1.2' } as const;
+      const session = (await handshake(t, issuing.port, client)).getSession();
+      const resumed = await handshake(t, resuming.port, { ...client, session });
+      assert.equal(resumed.isSessionReused(), true, servername);
+    }
   });
 
   it('resumes only sessions that began after its ticket keys were replaced', async (t) => {
