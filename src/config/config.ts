@@ -65,6 +65,7 @@ export interface Config
   readonly limits: ReadonlyMap<string, LimitConfig>;
   /** The content of the PEM files that the configuration refers to, by absolute path. */
   readonly pemFiles: ReadonlyMap<string, string>;
+  readonly tlsFiles: TlsFiles;
   /** Where the program saves its data if `data` is not set. */
   readonly dataDefaults?: DataDefaults & {
     /** Whether a flag or an environment variable sets `listen` or `admin.listen`. */
@@ -91,6 +92,19 @@ export type ClientTls = TlsShape;
 export type ListenerTls = Omit<ListenerTlsShape, 'certificates'> & {
   readonly certificates: readonly ListenerCertificate[];
 };
+/** The `tls` blocks as written, with the paths from which their files can be read again. */
+export interface TlsFiles {
+  /** The absolute path at which relative paths start. */
+  readonly directory: string;
+  readonly listener: ListenerFiles | undefined;
+  readonly rateLimitService: ListenerFiles | undefined;
+  readonly xds: TlsShape | undefined;
+  readonly redis: TlsShape | undefined;
+  readonly etcd: TlsShape | undefined;
+  readonly upstreams: ReadonlyMap<string, TlsShape | undefined>;
+}
+/** The paths in the `tls` block of a listener. */
+export type ListenerFiles = Pick<ListenerTlsShape, 'certificates' | 'clientCa'>;
 /** A certificate of a listener with its private key, both as PEM text. */
 export interface ListenerCertificate {
   readonly cert: string;

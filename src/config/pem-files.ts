@@ -46,9 +46,7 @@ export class PemFiles {
 
   /** Returns the content of a PEM file, or why it is invalid. */
   read(path: string, holds: 'certificate' | 'key'): PemReading {
-    const known = this.#read.get(path);
-    const reading = known ?? readText(this.resolve(path), 'a PEM file');
-    if (known === undefined) this.#read.set(path, reading);
+    const reading = this.#readOnce(path);
     if ('error' in reading) return reading;
 
     const { text } = reading;
@@ -57,6 +55,18 @@ export class PemFiles {
       this.#certificateFaults.set(text, certificatesFault(text));
     }
     return this.#certificateFaults.get(text) ?? reading;
+  }
+
+  /** Whether a PEM file has this content. Unlike {@link read}, it parses nothing. */
+  contains(path: string, text: string | undefined): boolean {
+    const reading = this.#readOnce(path);
+    return 'text' in reading && reading.text === text;
+  }
+
+  #readOnce(path: string): PemReading {
+    const reading = this.#read.get(path) ?? readText(this.resolve(path), 'a PEM file');
+    this.#read.set(path, reading);
+    return reading;
   }
 
   /**
