@@ -219,11 +219,12 @@ function dropsCost(routes: readonly Route[]): boolean {
 }
 
 /** Whether an enforced limit of a route or of its alternatives counts the tokens of LLM calls. */
-function countsTokens(route: Route): boolean {
+export function countsTokens(route: Route): boolean {
   return limitsOf(route).some(({ shadow, cost }) => !shadow && cost.llmTokens !== undefined);
 }
 
-function limitsOf({ limits: { composition } }: Route): Limit[] {
+/** Returns the limits of a route and of its alternatives. */
+export function limitsOf({ limits: { composition } }: Route): Limit[] {
   const alternatives = [...composition.otherwise.values()];
   return [...composition.limits, ...alternatives.flatMap(({ limits }) => limits)];
 }

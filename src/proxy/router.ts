@@ -24,6 +24,7 @@ import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { LimitSet } from '../limiter/limit-set.ts';
 import type { DotReadings, NormalPath } from '../request/normalize-path.ts';
 import {
+  hasSlashInParameters,
   normalizePath,
   normalizeReading,
   normalizeStartOfReading,
@@ -39,7 +40,7 @@ import {
 } from '../request/path-readings.ts';
 import { TrustedProxies } from '../request/trusted-proxies.ts';
 import type { Forwarder } from './alias-router.ts';
-import { AliasRouter } from './alias-router.ts';
+import { AliasRouter, countsTokens, limitsOf } from './alias-router.ts';
 import { bodySizeOfReadings } from './body-size-of-readings.ts';
 
 /**
@@ -168,10 +169,7 @@ export class Router {
     const others = dots && this.#routesOfDots(method, host, dots);
     if (others?.some((other) => other !== route && other !== second)) return 'ambiguous';
 
-    if (second === route) return route;
-    if (!route || !second || !canCombine(route, second)) return 'ambiguous';
-    const both = route.limits.composition.and(second.limits.composition, false);
-    return { ...route, limits: route.limits.recompose(both) };
+    return decoded === match ? route : routeOfBothReadings(route, second, path);
   }
 
   #routesOfDots(method: string, host: string, dots: DotReadings): (Route | undefined)[] {
@@ -210,20 +208,7 @@ export class Router {
       if (found === undefined || !isNamed(path, found)) addShorterReadings(readings, path);
     }
 
-    if (covering.length === 1) return route;
-    // A browser loads scripts and images without headers such as an API key. For these assets, the
-    // added limits therefore skip a request that lacks its key.
-    const isAsset = loadsAsset(method, spellings);
-    const isPlainAsset = loadsPlainAsset(method, spellings);
-    let { composition } = route.limits;
-    for (const other of covering.slice(1)) {
-      // A `deny` on `/vendor/*` closes a directory, and `/vendor.js` is not in it.
-      const isOutside = isPlainAsset && isDirectoryAtEnd(spellings, other);
-      const added = other.limits.composition;
-      composition = composition.and(isOutside ? added.withoutDeny() : added, isAsset);
-    }
-    const limits = route.limits.recompose(composition);
-    return { ...route, limits, bodySizeOfReadings: bodySizeOfReadings(route, covering) };
+    return covering.length === 1 ? route : withLimitsOfCovering(route, covering, request);
   }
 
   /**
@@ -315,10 +300,95 @@ function mayReplacePrefix(route: Route): boolean {
   return [route, ...alternatives].some(({ replacePrefix }) => replacePrefix !== undefined);
 }
 
+/**
+ * Adds the limits of the routes of shorter readings to the route of a request.
+ *
+ * @param covering the route of the request, followed by the routes of its readings
+ */
+function withLimitsOfCovering(
+  route: Route,
+  covering: readonly Route[],
+  { method, spellings }: NormalizedRequest,
+): Route | 'ambiguous' {
+  if (hasSlashInParameters(spellings)) {
+    return covering.every((other) => hasSameRules(route, other)) ? route : 'ambiguous';
+  }
+
+  // A browser loads scripts and images without headers such as an API key. For these assets, the
+  // added limits therefore skip a request that lacks its key.
+  const isAsset = loadsAsset(method, spellings);
+  const isPlainAsset = loadsPlainAsset(method, spellings);
+  let { composition } = route.limits;
+  for (const other of covering.slice(1)) {
+    // A `deny` on `/vendor/*` closes a directory, and `/vendor.js` is not in it.
+    const isOutside = isPlainAsset && isDirectoryAtEnd(spellings, other);
+    const added = other.limits.composition;
+    composition = composition.and(isOutside ? added.withoutDeny() : added, isAsset);
+  }
+  const limits = route.limits.recompose(composition);
+  return { ...route, limits, bodySizeOfReadings: bodySizeOfReadings(route, covering) };
+}
+
+/**
+ * Returns the route of a path that has an escaped slash.
+ *
+ * @param second the route of the path if an upstream decodes that slash
+ */
+function routeOfBothReadings(
+  route: Route | undefined,
+  second: Route | undefined,
+  path: NormalPath,
+): Route | undefined | 'ambiguous' {
+  if (route?.match.pathMode === 'loose' && path.match.includes(';')) {
+    return fitsBothReadings(route, second, path) ? route : 'ambiguous';
+  }
+
+  if (second === route) return route;
+  if (!route || !second || !canCombine(route, second)) return 'ambiguous';
+  const both = route.limits.composition.and(second.limits.composition, false);
+  return { ...route, limits: route.limits.recompose(both) };
+}
+
+/**
+ * Whether a path with `;parameters` and an escaped slash has the same rules in both of its
+ * readings. Conditions need no check, because `match` covers all readings, and `except` none.
+ *
+ * @param route the route in loose mode if the parameters are removed first
+ * @param second the route if the path is decoded first
+ */
+function fitsBothReadings(route: Route, second: Route | undefined, path: NormalPath): boolean {
+  // The price of an LLM call depends on its endpoint.
+  if (second === undefined || !hasSameRules(route, second) || countsTokens(route)) return false;
+  if (!hasSlashInParameters(path)) return true;
+
+  // If the prefix is removed with its parameters, those of another segment give a third reading.
+  if (mayReplacePrefix(route)) {
+    const segments = path.match.split('/').filter((segment) => /%2F|%5C/.test(segment));
+    if (segments.length > 1) return false;
+  }
+
+  // Otherwise, `/login;a=%2F1` and `/login;a=%2F2` would each get a counter of their own.
+  const hasOneKey = path.loose?.match === path.loose?.decoded;
+  return hasOneKey || !limitsOf(route).some(({ countsByPath, shadow }) => countsByPath && !shadow);
+}
+
+/** Whether it makes no difference which of two routes a request takes. */
+function hasSameRules(route: Route, other: Route): boolean {
+  if (route === other) return true;
+  if (route.match.pathMode !== other.match.pathMode) return false;
+
+  const hasSameLimits = isDeepStrictEqual(route.limits.names, other.limits.names);
+  return hasSameLimits && differOnlyInLimits(route, other);
+}
+
 /** Whether two routes have `paths: exact`, and differ only in which limits they list. */
 function canCombine(route: Route, other: Route): boolean {
+  return route.match.pathMode === 'exact' && differOnlyInLimits(route, other);
+}
+
+function differOnlyInLimits(route: Route, other: Route): boolean {
   // The effect of `replacePrefix` depends on the pattern.
-  if (route.match.pathMode !== 'exact' || route.replacePrefix !== undefined) return false;
+  if (route.replacePrefix !== undefined) return false;
 
   const { name, match, limits } = route;
   const hasSameSettings = isDeepStrictEqual(route, { ...other, name, match, limits });

@@ -67,6 +67,9 @@ const DOT = '.'.charCodeAt(0);
 const SLASH = '/'.charCodeAt(0);
 const ANY_SLASHES = /(?:\/|%2F|%5C)+/;
 const DOTS_WITH_PARAMETERS = /\/\.\.?;/;
+/** These two expressions start only at a slash, so that their time is linear. */
+const SLASH_IN_NAME = /\/[^/;]*(?:%2F|%5C)/i;
+const SLASH_IN_PARAMETERS = /\/[^/;]*;[^/]*(?:%2F|%5C)/i;
 /** A dot segment that has parameters, or that an escaped slash delimits. */
 export const HIDDEN_DOT_SEGMENT = /(?:\/|%2F|%5C)\.\.?(?:$|;|\/|%2F|%5C)/;
 
@@ -221,19 +224,40 @@ function withLoose(
     ambiguous:
       forward.includes('\\') ||
       hasControlCharacter(match) ||
-      hasAmbiguousParameters(match) ||
-      hasAmbiguousParameters(decoded),
+      hasAmbiguousParameters(forward, match, decoded),
   };
   return { forward, match, decoded, loose };
 }
 
 /**
  * Servlet containers remove `;parameters` before they resolve dot segments and decode escapes;
- * others do so afterwards or never. Some upstreams therefore read `/x/..;/login` or `/login;%2Fx`
- * as `/login`.
+ * others do so afterwards or never. Some upstreams therefore read `/x/..;/login` as `/login`.
+ *
+ * With an escaped slash, the order gives a path two readings, which are its loose spellings `match`
+ * and `decoded`. The path is ambiguous if it may have more readings than these two.
  */
-function hasAmbiguousParameters(path: string): boolean {
-  return path.includes(';') && (hasHiddenSlash(path) || DOTS_WITH_PARAMETERS.test(path));
+function hasAmbiguousParameters(forward: string, match: string, decoded: string): boolean {
+  if (!match.includes(';')) return false;
+  if (!hasHiddenSlash(match)) return DOTS_WITH_PARAMETERS.test(match);
+
+  // Some upstreams drop a segment without a name, such as `;a`, and others keep it.
+  if (HIDDEN_DOT_SEGMENT.test(match) || decoded.includes('/;')) return true;
+  if (!SLASH_IN_PARAMETERS.test(match)) return false;
+
+  // An upstream could split the path at some escaped slashes, and drop the others as parameters.
+  const hasBothKinds = match.includes('%2F') && match.includes('%5C');
+  const isInBothPlaces = (path: string): boolean =>
+    SLASH_IN_NAME.test(path) && SLASH_IN_PARAMETERS.test(path);
+  // `%3B` starts parameters in `match`, but not for a servlet container.
+  return hasBothKinds || isInBothPlaces(match) || isInBothPlaces(forward);
+}
+
+/**
+ * Whether `;parameters` contain an escaped slash, as in Angular's `/login;returnPath=%2Ftrack`.
+ * Upstreams serve either `/login` or `/login/track`.
+ */
+export function hasSlashInParameters({ match, decoded }: NormalPath): boolean {
+  return match !== decoded && match.includes(';') && SLASH_IN_PARAMETERS.test(match);
 }
 
 /**

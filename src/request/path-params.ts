@@ -6,7 +6,7 @@ import { percentDecoded } from '../base/text/percent-decoding.ts';
 import { trimmed } from './credential-spellings.ts';
 import { AmbiguousField } from './limited-request.ts';
 import type { NormalPath } from './normalize-path.ts';
-import { pathFor } from './normalize-path.ts';
+import { hasSlashInParameters, pathFor } from './normalize-path.ts';
 
 /** The script that PHP frameworks ignore in a path, and its reading without a format. */
 const FRONT_CONTROLLER = ['index.php', 'index'];
@@ -45,7 +45,10 @@ export function paramValuesOf(
     const counted = segmentAt(pathFor(mode, path).decoded, index) ?? '';
     const received = segmentAt(path.match, index) ?? '';
     const isSame = mode === 'loose' ? isLooseSpelling(counted, received) : counted === received;
-    if (!isSame) {
+    // After a front controller, the next segment counts, and that depends on the reading.
+    const isShifted =
+      mode === 'loose' && counted === FRONT_CONTROLLER[0] && hasSlashInParameters(path);
+    if (!isSame || isShifted) {
       return new AmbiguousField(
         `A rate limit depends on the path parameter {${name}}. That ` +
           'parameter and the segments before it must not contain an escaped ' +

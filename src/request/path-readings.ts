@@ -4,6 +4,7 @@
  */
 import { loosePath } from '../base/text/patterns.ts';
 import type { NormalPath } from './normalize-path.ts';
+import { hasSlashInParameters } from './normalize-path.ts';
 import { canonicalEscapes } from './path-rewrites.ts';
 import { rememberedLast } from './remembered.ts';
 
@@ -49,9 +50,12 @@ export const withNamelessSegments = rememberedLast((path: string): string =>
 );
 
 /** Returns the loose spellings from which {@link addShorterReadings} starts. */
-export function firstReadingsOf({ match, loose }: NormalPath): string[] {
-  const received = loose?.match ?? match;
-  const spellings = match.includes('/;') ? [received, withNamelessSegments(match)] : [received];
+export function firstReadingsOf(path: NormalPath): string[] {
+  const { match, loose } = path;
+  const spellings = [loose?.match ?? match];
+  // A path that has both of these parts is ambiguous, and gets no readings.
+  if (match.includes('/;')) spellings.push(withNamelessSegments(match));
+  else if (loose !== undefined && hasSlashInParameters(path)) spellings.push(loose.decoded);
   return spellings.map(readingOf);
 }
 

@@ -33,7 +33,7 @@ function routes(counted: string[], pathMode: 'loose' | 'exact' = 'loose'): Route
   return [
     route({ name: 'login', match: { path: '/login', methods: ['GET'], pathMode }, limits }),
     // The router recomposes the limits of this route only to add the limit of the login.
-    route({ match: { pathMode }, limits: { ...noLimits, recompose: () => limits } }),
+    route({ match: { pathMode }, limits: { ...noLimits, names: [], recompose: () => limits } }),
   ];
 }
 

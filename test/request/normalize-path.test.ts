@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { isUtf8 } from 'node:buffer';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { normalizePath, pathFor } from '../../src/request/normalize-path.ts';
+import { hasSlashInParameters, normalizePath, pathFor } from '../../src/request/normalize-path.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 
 function match(path: string): string | undefined {
@@ -206,19 +206,21 @@ test('in loose mode, no framework serves another path than the one that was coun
       const normal = normalizePath(path);
       if (normal === undefined || normal.loose?.ambiguous === true) return;
       const { forward, decoded } = pathFor('loose', normal);
+      // The router requires the same rules for both readings of such a path.
+      const counted = hasSlashInParameters(normal) ? [decoded, normal.loose?.match] : [decoded];
       for (const reading of frameworkReadings(forward)) {
         const plain = normalizePath(reading);
         assert.ok(plain);
-        assert.equal(pathFor('loose', plain).decoded, decoded, `${path} read as ${reading}`);
+        assert.ok(counted.includes(pathFor('loose', plain).decoded), `${path} read as ${reading}`);
       }
     }),
     { numRuns: randomRuns(10_000) },
   );
 });
 
-test('an escaped slash next to parameters is ambiguous in loose mode', () => {
+test('an escaped slash next to parameters is ambiguous if it gives more than two readings', () => {
   // A servlet container reads /a%2f/..%2F, and then /a/ or /.
-  for (const path of ['/a%2f;/..%2F', '/login;%2Fx', '/login;a=1%5c']) {
+  for (const path of ['/a%2f;/..%2F', '/a%2Fb;%2Fx', '/login;a=%2F1%5c']) {
     assert.equal(normalizePath(path)?.loose?.ambiguous, true, path);
   }
 });
