@@ -8,14 +8,21 @@ import { reasonOf } from '../base/errors.ts';
 import type { ErrorLog } from '../base/logger.ts';
 import { formatDuration } from '../base/units.ts';
 import { serverNameOf, socketPath } from '../config/addresses.ts';
+import { watchConnection } from './connection-watch.ts';
+import { resetConnection } from './connections/reset-connection.ts';
 import { guardOf, guardSocket, runGuarded } from './guard.ts';
 import type { UpstreamClientOptions } from './upstream-client.ts';
 
 /**
- * After this much silence, the kernel sends ten probes, one per second. A server that has lost
- * power is thus noticed after 25 s, while its requests may still be repeated (see attempts.ts).
+ * After this much silence, the kernel sends up to ten probes, one per second. A host that has lost
+ * power is thus noticed after 12 s, which leaves time for a retry that cannot connect. The kernel
+ * sends no probes while data is unacknowledged: `connection-watch.ts` covers that case.
  */
-const TCP_KEEP_ALIVE_MS = 15_000;
+const TCP_KEEP_ALIVE_MS = 2_000;
+/** Thousands of WebSockets can be idle for hours, and no retry waits for their end. */
+const UPGRADED_KEEP_ALIVE_MS = 15_000;
+
+const HOST_LOST: SocketError = { cause: 'the host no longer acknowledges data', code: 'host_lost' };
 
 /** The address of an upstream server, with the options of its sockets. */
 export type Origin = ReturnType<typeof originOf>;
@@ -122,6 +129,10 @@ export function openSocket(
       isEstablished = true;
       timer.cancel();
       socket.setKeepAlive(true, TCP_KEEP_ALIVE_MS);
+      watchConnection(socket, clock, () => {
+        failed(HOST_LOST);
+        resetConnection(socket);
+      });
       established();
     });
     socket.on('error', (error) => {
@@ -132,6 +143,11 @@ export function openSocket(
     });
   });
   return socket;
+}
+
+/** Makes TCP keep-alive probe a connection less often, because it has become a tunnel. */
+export function relaxKeepAlive(socket: Socket): void {
+  socket.setKeepAlive(true, UPGRADED_KEEP_ALIVE_MS);
 }
 
 /**
