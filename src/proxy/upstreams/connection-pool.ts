@@ -41,6 +41,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   readonly heldWrites: HeldWrites;
   readonly #origin: Origin;
   readonly #options: UpstreamClientOptions;
+  readonly #deps: PoolDeps;
   readonly #idle: Http1ClientConnection[] = [];
   readonly #shares: FairShares;
   readonly #silentCloses: SilentCloses;
@@ -56,6 +57,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     this.heldWrites = new HeldWrites(deps.clock);
     this.#origin = originOf(options);
     this.#options = options;
+    this.#deps = deps;
     this.#silentCloses = new SilentCloses(deps.clock, deps.onSilentCloses);
     const slot = { unit: 'connection', perConnection: 1 } as const;
     this.#shares = shares ?? new FairShares(slot, options, deps, (call) => this.start(call));
@@ -69,6 +71,17 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   /** Whether a request of `client` would start without waiting. */
   hasRoomFor(client: string, isUpgrade: boolean): boolean {
     return this.#shares.hasRoomFor(client, isUpgrade);
+  }
+
+  /** Whether a connection without a session may carry more than one request. */
+  get sharesConnections(): boolean {
+    return this.#options.keepAlive && !this.#deps.sharing.isPaused;
+  }
+
+  /** Stops sharing connections, and closes those that wait for the request of any client. */
+  receivedSurplus(): void {
+    if (this.#deps.sharing.pause()) this.#deps.onSharingPaused();
+    for (const idle of this.#idle) if (idle.session === undefined) idle.close();
   }
 
   /** Closes the idle connections now, and the others after their requests. */
@@ -93,7 +106,7 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     // A connection with a session stays open, because its authentication would be lost.
     const isRetired =
       connection.session === undefined &&
-      (!this.#options.keepAlive || this.clock.monotonic() >= connection.retiresAt);
+      (!this.sharesConnections || this.clock.monotonic() >= connection.retiresAt);
     if (this.#isClosing || isRetired || (keepMs <= 0 && !this.#shares.hasWaiting)) {
       connection.close();
       return;
@@ -147,6 +160,8 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     const authenticated = this.#hasSessions ? this.#takeIdle(request.session) : undefined;
     if (authenticated !== undefined) return authenticated;
 
+    // Another address of the name may have paused the sharing.
+    if (!this.sharesConnections) return undefined;
     if (this.#silentCloses.areExpected && !isRepeatable(request)) return undefined;
     return this.#takeIdle(undefined);
   }

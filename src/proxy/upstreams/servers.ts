@@ -11,14 +11,18 @@ import type { Logger } from '../../base/logger.ts';
 import { answerLookup } from '../../base/network/answer-lookup.ts';
 import type { DnsNameOptions } from '../../base/network/dns-names.ts';
 import { followName } from '../../base/network/dns-names.ts';
+import { formatDuration } from '../../base/units.ts';
 import type { ServerState } from '../../base/vocabulary/telemetry.ts';
 import type { UpstreamConfig } from '../../config/config.ts';
 import type { ServerAddress, UpstreamClient } from '../../http/upstream-client.ts';
 import { lookUpAgain, srvAddresses } from './address-lookup.ts';
 import { ConnectionPool } from './connection-pool.ts';
+import type { ConnectionSharing } from './connection-sharing.ts';
+import { SHARING_PAUSE_MS } from './connection-sharing.ts';
 import { HealthCheck } from './health-check.ts';
 import { Http2Pool } from './http2-pool.ts';
 import { ServerHealth } from './server-health.ts';
+import type { ServerQueues } from './server-queues.ts';
 import type { UpstreamDeps } from './upstream-deps.ts';
 
 /** The first position is random, so that instances do not all begin with the same server. */
@@ -32,6 +36,12 @@ const CONNECTION_AGE_JITTER_MS = 24_000;
 /** The minimum time between two warnings that a server has reached `maxConnections`. */
 const WARNING_INTERVAL_MS = 60_000;
 
+/** What the servers of an entry need. Its upstream passes the state on across reloads. */
+interface ServerDeps extends UpstreamDeps {
+  readonly queues: ServerQueues;
+  readonly sharing: ConnectionSharing;
+}
+
 /**
  * An entry of `servers`: one server, or all servers whose addresses a name has. They are used in
  * round-robin order.
@@ -44,6 +54,7 @@ export class ServerEntry {
    * the name.
    */
   servers: readonly UpstreamServer[];
+  readonly sharing: ConnectionSharing;
   readonly #create: (address: ServerAddress | undefined) => UpstreamServer;
   /** Repeats the lookup of the name. An entry with an IP address or a Unix socket has none. */
   readonly #name: ReturnType<typeof followName> | undefined;
@@ -59,8 +70,9 @@ export class ServerEntry {
   #goneError: Error | undefined;
   #position: number;
 
-  constructor(origin: string, options: UpstreamConfig, deps: UpstreamDeps) {
+  constructor(origin: string, options: UpstreamConfig, deps: ServerDeps) {
     this.origin = origin;
+    this.sharing = deps.sharing;
     this.#clock = deps.clock;
     this.#create = (address) => new UpstreamServer(this, address, options, deps);
     this.#position = deps.random.below(START_POSITIONS);
@@ -218,7 +230,7 @@ export class UpstreamServer {
     entry: ServerEntry,
     address: ServerAddress | undefined,
     options: UpstreamConfig,
-    deps: UpstreamDeps,
+    deps: ServerDeps,
   ) {
     const { ejectAfter, ejectForMs, healthCheck } = options;
     const { origin } = entry;
@@ -229,13 +241,14 @@ export class UpstreamServer {
     const maxAgeMs = (): number =>
       MIN_CONNECTION_AGE_MS + deps.random.below(CONNECTION_AGE_JITTER_MS);
     const clientOptions = { ...options, origin, address, addresses, maxAgeMs };
-    const { clock, errors, streams, logger } = deps;
+    const { clock, logger } = deps;
     const warnings = new LogThrottle(clock, { intervalMs: WARNING_INTERVAL_MS });
     const onFull = (): void => {
       if (warnings.tryAcquire(origin)) this.#warnOfLimit(options, logger);
     };
     const onSilentCloses = (): void => this.#logSilentCloses(options, logger);
-    const poolDeps = { clock, errors, streams, onFull, onSilentCloses };
+    const onSharingPaused = (): void => this.#warnOfSurplus(options, logger);
+    const poolDeps = { ...deps, onFull, onSilentCloses, onSharingPaused };
     this.client = options.http2
       ? new Http2Pool(clientOptions, poolDeps)
       : new ConnectionPool(clientOptions, poolDeps);
@@ -260,6 +273,18 @@ export class UpstreamServer {
     logger.info(
       { upstream: name, server: this.label, hint },
       'upstream server closes connections without notice: each POST gets a new connection',
+    );
+  }
+
+  /** The bytes themselves are never logged, because they are meant for a client. */
+  #warnOfSurplus({ name }: UpstreamConfig, logger: Logger): void {
+    const hint =
+      'a client may have received the response for another client; make the application send ' +
+      'one response for each request, with a Content-Length that counts bytes; ' +
+      `until then, set upstreams.${name}.keepAlive: false`;
+    logger.warn(
+      { upstream: name, server: this.label, duration: formatDuration(SHARING_PAUSE_MS), hint },
+      'upstream server sent more than its response: each request gets a new connection',
     );
   }
 

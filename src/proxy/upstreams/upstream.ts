@@ -2,7 +2,9 @@
 
 import type { UpstreamState } from '../../base/vocabulary/telemetry.ts';
 import type { UpstreamConfig } from '../../config/config.ts';
+import { ConnectionSharing } from './connection-sharing.ts';
 import { Responsiveness } from './responsiveness.ts';
+import { ServerQueues } from './server-queues.ts';
 import type { UpstreamServer } from './servers.ts';
 import { ServerEntry } from './servers.ts';
 import { StickyServers } from './sticky-servers.ts';
@@ -20,10 +22,12 @@ export class Upstream {
   readonly sticky: StickyServers | undefined;
   /** A reload keeps it, because requests that wait are compared with later requests. */
   readonly responsiveness: Responsiveness;
+  /** A reload keeps it, because it may keep some of the servers. */
+  readonly #queues: ServerQueues;
 
   /**
    * Creates the servers. Entries that are unchanged since `previous`, the upstream before a reload,
-   * keep their connections and health.
+   * keep their connections and health. A pause of sharing also survives a change of the settings.
    */
   constructor(
     options: UpstreamConfig,
@@ -33,12 +37,15 @@ export class Upstream {
   ) {
     this.options = options;
     this.responsiveness = previous?.responsiveness ?? new Responsiveness(options.name);
-    const kept =
-      previous !== undefined && sameConnections(previous.options, options) ? previous.entries : [];
-    this.entries = options.servers.map(
-      (origin) =>
-        kept.find((entry) => entry.origin === origin) ?? new ServerEntry(origin, options, deps),
-    );
+    this.#queues = previous === undefined ? new ServerQueues() : previous.#queues;
+    const keepsEntries = previous !== undefined && sameConnections(previous.options, options);
+    this.entries = options.servers.map((origin) => {
+      const before = previous?.entries.find((entry) => entry.origin === origin);
+      if (before !== undefined && keepsEntries) return before;
+
+      const sharing = before?.sharing ?? new ConnectionSharing(deps.clock);
+      return new ServerEntry(origin, options, { ...deps, queues: this.#queues, sharing });
+    });
     const { weights, sticky } = options;
     this.#rotation =
       weights === undefined ? this.entries : weightedRoundRobin(this.entries, weights);
@@ -50,9 +57,8 @@ export class Upstream {
 
   /**
    * Selects the next available server that responds; otherwise one that may hang, or `except`. If
-   * none is available, it selects one nevertheless, because the request may succeed. If
-   * `maxConnections` or `maxConnectionsPerClient` is set, a server that responds and has room for
-   * the request comes first.
+   * none is available, it selects one nevertheless, because the request may succeed. A server that
+   * responds and has room for the request comes first.
    *
    * @param key of a sticky upstream: selects the server of this key instead of the next one
    * @param client identifies the client, which has a share of the connections to each server
@@ -73,6 +79,18 @@ export class Upstream {
     return chosen;
   }
 
+  /** Like `pick` without a key, but selects only a server that responds and has room. */
+  pickWithRoom(
+    now: number,
+    except: UpstreamServer | undefined,
+    client: string,
+    isUpgrade: boolean,
+  ): UpstreamServer | undefined {
+    const chosen = this.#nextWithRoom(now, this.#heedsChecks(), except, client, isUpgrade);
+    chosen?.health.sent(now);
+    return chosen;
+  }
+
   /**
    * Whether health checks take servers out of rotation. If they fail on every server, the checks
    * themselves are probably wrong, and the upstream behaves as if it had none.
@@ -89,11 +107,8 @@ export class Upstream {
     client: string,
     isUpgrade: boolean,
   ): UpstreamServer | undefined {
-    const { maxConnections, maxConnectionsPerClient } = this.options;
-    if (maxConnections !== undefined || maxConnectionsPerClient !== undefined) {
-      const free = this.#nextWithRoom(now, heedsChecks, except, client, isUpgrade);
-      if (free !== undefined) return free;
-    }
+    const free = this.#nextWithRoom(now, heedsChecks, except, client, isUpgrade);
+    if (free !== undefined) return free;
 
     const available =
       this.#find(

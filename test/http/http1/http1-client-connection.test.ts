@@ -20,11 +20,10 @@ import type {
   UpstreamRequest,
 } from '../../../src/http/upstream-client.ts';
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
-import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
-import { SERVER, UPSTREAM } from '../../support/instances/proxy.ts';
-import { failOnBug } from '../../support/stand-ins/error-log.ts';
+import { UPSTREAM } from '../../support/instances/proxy.ts';
+import { poolDeps } from '../../support/stand-ins/pool-deps.ts';
 import { respondWith, startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { startTlsFront } from '../../support/stand-ins/tls-front.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -519,13 +518,7 @@ function poolOf(
   const options = { ...UPSTREAM, maxConnections: 1, connectTimeoutMs: 5_000, origin };
   return new ConnectionPool(
     { ...options, maxAgeMs: () => 60_000, addresses: () => 1, ...changes },
-    {
-      clock,
-      errors: failOnBug,
-      streams: new StreamLimits(SERVER),
-      onFull: () => {},
-      onSilentCloses: () => {},
-    },
+    poolDeps(clock),
   );
 }
 

@@ -1,17 +1,25 @@
 /** Tests how requests are distributed among servers, by weights and free connections. */
 import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
+import { buffer } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { seededRandom } from '../../../src/base/random.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import type { UpstreamConfig } from '../../../src/config/config.ts';
+import { Upstream } from '../../../src/proxy/upstreams/upstream.ts';
+import { request } from '../../support/clients/http.ts';
+import { sendPadded } from '../../support/clients/http2-pool.ts';
 import { parseResponse, RawClient, rawRequest } from '../../support/clients/raw-http.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
-import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { startProxyOnly, UPSTREAM } from '../../support/instances/proxy.ts';
+import { poolDeps } from '../../support/stand-ins/pool-deps.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { manualMonotonicClock } from '../../support/time/manual-monotonic-clock.ts';
+import { VirtualClockForSockets } from '../../support/time/virtual-clock-for-sockets.ts';
 import { HEADER, startNamed } from './named-servers.ts';
 
 describe('weights', { concurrency: true }, () => {
@@ -31,6 +39,26 @@ describe('weights', { concurrency: true }, () => {
   });
 });
 
+test('by default, a server at which a client has used its fair share is skipped', async (t) => {
+  await using first = await startUpstream();
+  await using second = await startUpstream();
+  const options = { ...UPSTREAM, name: 'main', servers: [first.url, second.url] };
+  const deps = { ...poolDeps(), random: seededRandom(1), logger: silentLogger };
+  const upstream = new Upstream(options, 56, deps, undefined);
+  t.after(() => {
+    for (const entry of upstream.entries) entry.close();
+  });
+  const pickTwo = (client: string) =>
+    new Set([0, 1].map(() => upstream.pick(0, undefined, undefined, client, false)));
+
+  const [full] = pickTwo('client');
+  assert.ok(full);
+  const responses = Array.from({ length: 513 }, () => sendPadded(full.client, 1));
+  assert.equal(pickTwo('client').has(full), false);
+  assert.equal(pickTwo('other').size, 2);
+  await Promise.all(responses);
+});
+
 describe('with a limit on connections', { concurrency: true }, () => {
   const CLIENT = '192.0.2.1';
   const OTHER = '192.0.2.2';
@@ -41,9 +69,13 @@ describe('with a limit on connections', { concurrency: true }, () => {
    */
   async function startHolding(t: TestContext, options: ProxyOptions) {
     const held: { name: string; response: ServerResponse }[] = [];
+    /** The host and the size of the body of each POST. */
+    const seen: string[] = [];
     const servers = await Promise.all(
       ['a', 'b'].map((name) =>
-        startUpstream(({ url }, response) => {
+        startUpstream(async (message, response) => {
+          const { method, url, headers } = message;
+          if (method === 'POST') seen.push(`${headers.host} ${(await buffer(message)).length}`);
           if (url === '/held') held.push({ name, response });
           else response.end(name);
         }),
@@ -82,7 +114,7 @@ describe('with a limit on connections', { concurrency: true }, () => {
       blocker.end();
       return answerer(raw);
     };
-    return { gateway, reload, send, hold, sendBehind };
+    return { gateway, port, seen, reload, send, hold, sendBehind };
   }
 
   test('a full server is skipped until it has a free connection', async (t) => {
@@ -121,11 +153,66 @@ describe('with a limit on connections', { concurrency: true }, () => {
     });
   }
 
-  test('a request waits for the next server of the round robin if all servers are full', async (t) => {
-    const { hold, sendBehind } = await startHolding(t, { upstream: { maxConnections: 1 } });
-    const first = await hold(CLIENT);
+  for (const setting of ['maxConnections', 'maxConnectionsPerClient'] as const) {
+    for (const freed of [0, 1]) {
+      test(`at ${setting}, a request takes server ${freed} if that has room first`, async (t) => {
+        // Without retries, because a change of the server must not need one.
+        const upstream = { [setting]: 1, retries: 0 };
+        const clock = new VirtualClockForSockets();
+        const { hold, sendBehind } = await startHolding(t, { upstream, clock });
+        const first = [await hold(OTHER), await hold(OTHER)][freed];
+        assert.ok(first);
+        assert.equal(await sendBehind(first.response), first.name);
+      });
+    }
+  }
+
+  test('waiting POSTs reach the free server once each, with its Host', async (t) => {
+    const upstream = { maxConnections: 1, preserveHost: false };
+    const { gateway, port, seen, hold } = await startHolding(t, { upstream });
+    const [stuck, freed] = [await hold(CLIENT), await hold(CLIENT)];
+    const bodies = ['1', '22', 'x'.repeat(100_000), '4444'];
+    const replies = bodies.map((body) => request({ port, method: 'POST', body }));
+    await eventually('the waiting requests', () => gateway.inFlight === 6);
+
+    freed.response.end();
+    for (const reply of await Promise.all(replies)) assert.equal(reply.text(), freed.name);
+    stuck.response.end();
+    await eventually('the end of all requests', () => gateway.inFlight === 0);
+    const host = `127.0.0.1:${freed.response.req.socket.localPort}`;
+    assert.deepEqual(seen.sort(), bodies.map(({ length }) => `${host} ${length}`).sort());
+  });
+
+  test('a waiting request does not return to the server at which it has failed', async (t) => {
+    const clock = new VirtualClockForSockets();
+    const upstream = { maxConnections: 1, connectTimeoutMs: 2_000 };
+    const { gateway, hold } = await startHolding(t, { upstream, clock });
+    const [full, failing] = [await hold(CLIENT), await hold(OTHER)];
+    const failures = () => gateway.upstreams()[0]?.servers.some(({ failures }) => failures > 0);
+    failing.response.destroy();
+    await eventually('the failure', () => failures() === true);
+
+    clock.advance(2_000);
+    assert.match(await failing.raw.until((text) => text.endsWith('}')), /upstream_overloaded/);
+    full.response.end();
+  });
+
+  test('a request takes a server whose ejection has ended during its wait', async (t) => {
+    const clock = new VirtualClockForSockets();
+    const upstream = { maxConnections: 1, ejectAfter: 1, ejectForMs: 1_000, retries: 0 };
+    const { gateway, port, hold } = await startHolding(t, {
+      upstream: { ...upstream, connectTimeoutMs: 2_000 },
+      clock,
+    });
+    const ejected = await hold(CLIENT);
+    ejected.response.destroy();
+    await ejected.raw.until((text) => text.includes('upstream_lost'));
     await hold(CLIENT);
-    assert.equal(await sendBehind(first.response), first.name);
+    const reply = request({ port });
+    await eventually('the waiting request', () => gateway.inFlight === 2);
+
+    clock.advance(2_000);
+    assert.equal((await reply).text(), ejected.name);
   });
 
   test('a request with a sticky key waits for its full server', async (t) => {
@@ -133,6 +220,18 @@ describe('with a limit on connections', { concurrency: true }, () => {
     const { hold, sendBehind } = await startHolding(t, { upstream });
     const full = await hold(CLIENT, 'X-User: 1\r\n');
     assert.equal(await sendBehind(full.response, 'X-User: 1\r\n'), full.name);
+  });
+
+  test('a request with a sticky key does not move to a server that has room', async (t) => {
+    const upstream = { maxConnections: 1, sticky: HEADER };
+    const { gateway, port, send, hold } = await startHolding(t, { upstream });
+    const full = await hold(CLIENT, 'X-User: 1\r\n');
+    const reply = request({ port, headers: { 'X-User': '1' } });
+    await eventually('the waiting request', () => gateway.inFlight === 2);
+    assert.notEqual(await send(CLIENT), full.name);
+
+    full.response.end();
+    assert.equal((await reply).text(), full.name);
   });
 
   test('a request with a sticky key waits at maxConnectionsPerClient, too', async (t) => {

@@ -13,16 +13,14 @@ import {
 } from 'node:net';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
-import { systemClock } from '../../../src/base/clock.ts';
 import { answerLookup } from '../../../src/base/network/answer-lookup.ts';
 import type { UpstreamClientOptions } from '../../../src/http/upstream-client.ts';
 import { openSocket, originOf } from '../../../src/http/upstream-socket.ts';
 import { ConnectionPool } from '../../../src/proxy/upstreams/connection-pool.ts';
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
-import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
 import { sendPadded } from '../../support/clients/http2-pool.ts';
-import { SERVER, UPSTREAM } from '../../support/instances/proxy.ts';
-import { failOnBug } from '../../support/stand-ins/error-log.ts';
+import { UPSTREAM } from '../../support/instances/proxy.ts';
+import { poolDeps } from '../../support/stand-ins/pool-deps.ts';
 import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { echo, startUpstream } from '../../support/stand-ins/upstream.ts';
 import { PATIENCE_MS } from '../../support/time/patience.ts';
@@ -36,13 +34,7 @@ const ADDRESSES = [
 const CHECK = { path: '/', host: undefined, intervalMs: 10_000, timeoutMs: PATIENCE_MS };
 
 const ignore = (): void => {};
-const DEPS = {
-  clock: systemClock,
-  errors: failOnBug,
-  streams: new StreamLimits(SERVER),
-  onFull: ignore,
-  onSilentCloses: ignore,
-};
+const DEPS = poolDeps();
 
 /** Answers, and then blocks the event loop while Node.js connects to the first address. */
 const lookUpAndBlock: LookupFunction = (_host, options, callback) => {

@@ -1,6 +1,5 @@
 /** Sends requests through a pool of HTTP/2 connections, without a gateway. */
 import type { TestContext } from 'node:test';
-import { systemClock } from '../../../src/base/clock.ts';
 import { NOOP_UPSTREAM_HANDLER } from '../../../src/http/pooled-call.ts';
 import type {
   UpstreamClient,
@@ -8,18 +7,16 @@ import type {
   UpstreamRequest,
 } from '../../../src/http/upstream-client.ts';
 import { Http2Pool } from '../../../src/proxy/upstreams/http2-pool.ts';
-import { StreamLimits } from '../../../src/proxy/upstreams/stream-limits.ts';
-import { SERVER, UPSTREAM } from '../instances/proxy.ts';
-import { failOnBug } from '../stand-ins/error-log.ts';
+import { UPSTREAM } from '../instances/proxy.ts';
+import { poolDeps } from '../stand-ins/pool-deps.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
 
 /** Returns a pool with one connection. Unlike a gateway, it shows failures that are retried. */
 export function openPool(t: TestContext, origin: string): Http2Pool {
   const options = { ...UPSTREAM, origin, maxConnections: 1, connectTimeoutMs: PATIENCE_MS };
-  const streams = new StreamLimits(SERVER);
   const pool = new Http2Pool(
     { ...options, maxAgeMs: () => 60_000, addresses: () => 1 },
-    { clock: systemClock, errors: failOnBug, streams, onFull: () => {}, onSilentCloses: () => {} },
+    poolDeps(),
   );
   t.after(() => pool.close());
   return pool;
