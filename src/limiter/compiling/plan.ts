@@ -39,7 +39,7 @@ export interface Plan {
   readonly rates: readonly PlannedRate[] | undefined;
   /** The rates for CORS preflights, which have separate counters. */
   readonly preflightRates: readonly PlannedRate[] | undefined;
-  /** The part of `preflightRates` that one address may use, if clients share the key. */
+  /** The rates for the preflights of one address, if clients share the key. */
   readonly preflightShares: readonly PlannedRate[];
   /** All policies of the plan, in the format of RateLimit-Policy. */
   readonly policyField: string;

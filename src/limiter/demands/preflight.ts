@@ -15,7 +15,7 @@ const PREFLIGHT_FACTOR = 10;
 
 /**
  * If clients share the key of a limit, one address may send only this many times the limit in
- * preflights. That leaves most of them to others, and still lets a page read its first 429s.
+ * preflights. That limit is meant for all clients, so it still lets a page read its first 429s.
  */
 export const PREFLIGHT_SHARE_FACTOR = 2;
 

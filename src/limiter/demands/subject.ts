@@ -49,8 +49,10 @@ export function findPlan(
 }
 
 /**
- * Returns the rates that count a preflight. If clients share its key, they include the share of its
- * address, so that one address cannot get the preflights of all others denied.
+ * Returns the rates that count a preflight. If clients share its key, each address has its own
+ * rates. Preflights need no credentials, so strangers could use up a shared rate, and browsers
+ * would then send no requests at all. A shared `max` stays, because it bounds the load on the
+ * upstream, and is only full for as long as preflights are in progress.
  */
 export function preflightRatesOf(
   limit: Limit,
@@ -69,7 +71,7 @@ export function preflightRatesOf(
     ...share,
     counterPrefix: `${share.counterPrefix}${address},`,
   }));
-  return [...shares, ...preflightRates];
+  return limit.isConcurrency ? [...shares, ...preflightRates] : shares;
 }
 
 /** Returns the key that stands in for a credential that is absent. */

@@ -55,7 +55,7 @@ describe('a preflight', () => {
     'header:x-api-key|global': [[API_KEY, { kind: 'global' }]],
   };
   for (const [name, key] of Object.entries(SHARED_KEYS)) {
-    it(`uses only the share of its address under the key ${name}`, async () => {
+    it(`counts only by its address under the key ${name}`, async () => {
       const { set } = bench([limit({ ...ONCE, key })]);
       const allowedByAddress: number[] = [];
       for (let host = 1; host <= 6; host++) {
@@ -66,10 +66,18 @@ describe('a preflight', () => {
         }
         allowedByAddress.push(allowed);
       }
-      assert.deepEqual(allowedByAddress, [2, 2, 2, 2, 2, 0]);
-      assert.equal(set.explain(preflight())[0]?.counters.length, 2);
+      assert.deepEqual(allowedByAddress, [2, 2, 2, 2, 2, 2]);
+      assert.equal(set.explain(preflight())[0]?.counters.length, 1);
     });
   }
+
+  it('is bounded for all addresses together by a concurrency limit', async () => {
+    const { set } = bench([concurrency({ max: 1, key: [[{ kind: 'global' }]] })]);
+    const statuses: (number | undefined)[] = [];
+    for (let host = 1; host <= 11; host++)
+      statuses.push((await set.decide(preflight({ ip: `192.0.2.${host}` }))).response?.status);
+    assert.deepEqual(statuses, [...Array(10).fill(undefined), 429]);
+  });
 
   it('has no smaller share under a key with its address', async () => {
     const { set } = bench([limit({ ...ONCE, key: [[{ kind: 'ip' }], [{ kind: 'route' }]] })]);
