@@ -1,4 +1,7 @@
-/** Selects the denials for the access log, so that a flood of denials cannot fill the disk. */
+/**
+ * Selects the denials for the access log, so that a flood of denials cannot fill the disk. A second
+ * sampler treats malformed requests and other errors of clients like denials.
+ */
 
 import { BoundedCache } from '../base/bounded-cache.ts';
 import type { Clock, Timer } from '../base/clock.ts';
@@ -182,10 +185,11 @@ function countDenial(history: KeyHistory, atMs: number): number {
 
 /**
  * Returns a text that is equal for denials of the same keys, or of the same address if the request
- * has no key. It includes the status, so that the 429s of a key do not hide its first 503.
+ * has no key. It includes the status, so that the 429s of a key do not hide its first 503, and the
+ * code of an error for the same reason.
  */
-function identityOf({ status, keys = [], clientIp }: RequestEvent): string {
-  if (keys.length === 0) return `${status} ${clientIp}`;
+function identityOf({ status, keys = [], clientIp, error = '' }: RequestEvent): string {
+  if (keys.length === 0) return `${status} ${clientIp} ${error}`;
 
   let identity = String(status);
   for (const { limit, hashed } of keys) identity += ` ${limit} ${hashed}`;

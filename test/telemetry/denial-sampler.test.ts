@@ -32,6 +32,16 @@ function startLog(denials: number | 'all' = 100) {
       const denial = requestEvent({ outcome: 'denied', status: 429, violated: ['api'], keys });
       for (let i = 0; i < times; i++) log.record({ ...denial, ...changes });
     },
+    fail(status: number, error: string, times = 1, changes: Partial<RequestEvent> = {}): void {
+      const failure = requestEvent({
+        outcome: 'error',
+        route: '',
+        upstream: undefined,
+        ...changes,
+      });
+      for (let i = 0; i < times; i++) log.record({ ...failure, status, error });
+    },
+    errorSummaries: () => lines.filter(({ msg }) => msg === 'errors left out'),
     requests: () => lines.filter(({ msg }) => msg === 'request'),
     linesOf: (key: string) => lines.filter(({ keys }) => keys?.['api'] === key).length,
     summaries: () => lines.filter(({ msg }) => msg === 'denials left out'),
@@ -50,6 +60,43 @@ it('logs 100 denials of a second, and counts the rest for each limit', () => {
     log.summaries().map(({ leftOut, leftOutByLimit }) => [leftOut, leftOutByLimit]),
     [[223, { api: 220, total: 20 }]],
   );
+});
+
+for (const [status, error] of [
+  [400, 'bad_request'],
+  [404, 'no_route'],
+  [501, 'method_not_supported'],
+  [503, 'too_many_connections'],
+] as const) {
+  it(`logs 100 requests with ${error} of a second, and counts the rest apart from denials`, () => {
+    const log = startLog();
+    log.fail(status, error, 1_000);
+    log.deny('a', 100);
+    log.clock.advance(1_000);
+
+    assert.deepEqual([log.requests().length, log.linesOf('a')], [200, 100]);
+    assert.equal(log.errorSummaries()[0]?.leftOut, 900);
+    assert.deepEqual(log.summaries(), []);
+  });
+}
+
+it('logs another error of the same address immediately during a flood of errors', () => {
+  const log = startLog();
+  log.fail(400, 'bad_request', 1_000);
+  const before = log.requests().length;
+  log.fail(400, 'bad_host');
+  assert.equal(log.requests().length, before + 1);
+});
+
+it('leaves out no bug, no failure of an upstream, and no error with usage', () => {
+  const log = startLog();
+  const usage = [
+    { limit: 'api', keyId: 'a', units: 1, estimatedUnits: 0, isMoney: false, model: '' },
+  ];
+  log.fail(500, 'internal_error', 200);
+  log.fail(502, 'upstream_lost', 200, { route: 'orders', upstream: 'shop' });
+  log.fail(200, 'evicted', 200, { route: 'orders', upstream: 'shop', usage });
+  assert.equal(log.requests().length, 600);
 });
 
 it('loses nothing up to the maximum, or with all', () => {

@@ -22,7 +22,8 @@ export const logSettings = section({ default: {}, reload: 'restart' }, 'Log and 
     { min: 1, max: 10_000, default: 100, examples: [100, 'all'] },
     'Maximum number of throttled requests that each process writes to the access log per ' +
       'second. If there are more, one additional line per second reports how many requests were ' +
-      'not logged.',
+      'not logged. The same maximum applies separately to requests that are malformed, have no ' +
+      'route, or find all connections in use.',
   ),
   keys: word(
     ['hashed', 'plain', 'none'],
