@@ -239,6 +239,18 @@ export class Callers {
     return networks.some((network) => this.#blockOf(network) !== undefined);
   }
 
+  /**
+   * Returns the longest block of an IP address or of a network around it, without reading a
+   * request. Files of addresses are not searched.
+   */
+  blockOfAddress(ip: string): CallerRefusal | undefined {
+    const { blocked, blockedLengths } = this.#readers;
+    if (blocked.length === 0) return undefined;
+
+    const clients = [`ip=${ip}`, ...networksAround(ip, blockedLengths)];
+    return clients.map((client) => this.#blockOf(client)).reduce(longerOf);
+  }
+
   /** Whether the customer with this ID belongs to a blocked team. */
   isInBlockedTeam(client: string): boolean {
     return blockedTeamOf(client, this.#deps.records, this.#config) !== undefined;

@@ -204,6 +204,11 @@ export class Admission implements AwaitedBodyHandler, QueueWaitHandler {
   /** Finds out who sends the request. */
   #identifyCaller(): void {
     const downstream = this.#downstream;
+    if (downstream.blockedCaller !== undefined) {
+      this.#identified(downstream.blockedCaller, false);
+      return;
+    }
+
     const { limits } = this.#route;
     if (limits.body !== undefined) downstream.describeForwarding(this.#route);
 

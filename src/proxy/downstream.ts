@@ -15,6 +15,7 @@ import type { HttpError } from '../http/problems/http-errors.ts';
 import type { BodyClaim } from '../overload/body-memory.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
+import { blockedCallerOf, shortened } from './blocked-address.ts';
 import { RequestBody } from './forwarding/request-body.ts';
 import { LimiterWait } from './limiter-wait.ts';
 import { RequestId } from './request-id.ts';
@@ -54,6 +55,11 @@ export class Downstream {
   readonly requestId: RequestId | undefined = undefined;
   /** The sender of the request. It is anonymous until the limits of the route identify it. */
   caller = ANONYMOUS;
+  /**
+   * It is set if the request is large and comes from a blocked address. `request` then has only the
+   * start of the target, and must not be forwarded.
+   */
+  readonly blockedCaller: Caller | undefined;
   /** The request body, once a limit, a queue or forwarding has begun to receive it. */
   body: RequestBody | undefined = undefined;
   /** The memory of a large or compressed body that limits read. */
@@ -89,7 +95,9 @@ export class Downstream {
     const { trustedProxies } = router;
     const isPeerTrusted = client.trustedBy(trustedProxies.addresses);
     const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, received.head) : peer;
-    this.request = new NormalizedRequest(received, clientIp, client.certificate?.subject);
+    this.blockedCaller = blockedCallerOf(received, clientIp, snapshot);
+    const read = this.blockedCaller === undefined ? received : shortened(received);
+    this.request = new NormalizedRequest(read, clientIp, client.certificate?.subject);
     this.request.isPeerTrusted = isPeerTrusted;
     this.request.peerIp = peer;
     if (isPeerTrusted && !received.complete) {

@@ -2,7 +2,9 @@
 
 import type { AddressFiles } from '../base/network/address-files.ts';
 import type { GeoIp } from '../base/network/geoip.ts';
+import { untranslated } from '../base/network/translated-address.ts';
 import type { ListenerTls, UpstreamConfig } from '../config/config.ts';
+import type { CallerRefusal, Callers } from '../customers/callers.ts';
 import type { HttpError } from '../http/problems/http-errors.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import { NO_ROUTE_FOR_LLM_CLIENTS } from '../limiter/responses/llm-errors.ts';
@@ -26,6 +28,8 @@ export interface ProxySnapshot {
   readonly geoIp?: GeoIp;
   /** The files of IP addresses, and the trusted proxies. */
   readonly addressFiles: AddressFiles;
+  /** Knows the blocked clients, other than those in files. */
+  readonly callers?: Callers | undefined;
   /** Bits of an IPv6 address that identify one client. */
   readonly ipv6Prefix: number;
   /** The certificates of the listener. Without them, clients use plain HTTP. */
@@ -45,6 +49,8 @@ export class RoutingSnapshot {
   /** Port for redirects to HTTPS. */
   readonly publicPort: number;
   readonly upstreams: ReadonlyMap<string, Upstream>;
+  readonly #callers: Callers | undefined;
+  readonly #addressFiles: AddressFiles;
 
   /**
    * Builds router and upstreams. Servers that are unchanged since the `previous` snapshot keep
@@ -53,6 +59,8 @@ export class RoutingSnapshot {
   constructor(options: ProxySnapshot, deps: UpstreamDeps, previous: RoutingSnapshot | undefined) {
     const { routes, clientIpHeader, geoIp, addressFiles } = options;
     this.router = new Router(routes, clientIpHeader, geoIp, addressFiles);
+    this.#callers = options.callers;
+    this.#addressFiles = addressFiles;
     const hasLlmClients = routes.some(({ limits }) => limits.hasLlmClients);
     this.#noRouteError = hasLlmClients ? NO_ROUTE_FOR_LLM_CLIENTS : HTTP_ERRORS.noRoute;
     this.ipv6Prefix = options.ipv6Prefix;
@@ -69,6 +77,13 @@ export class RoutingSnapshot {
   /** Returns the error for a request without a route: its path is ambiguous, or nothing matches. */
   routingError({ error = HTTP_ERRORS.noRoute }: NormalizedRequest): HttpError {
     return error === HTTP_ERRORS.noRoute ? this.#noRouteError : error;
+  }
+
+  /** Returns the refusal of all requests from an IP address, if the address is blocked. */
+  blockOfAddress(receivedIp: string): CallerRefusal | undefined {
+    const clientIp = untranslated(receivedIp);
+    const file = this.#addressFiles.blockingFile(clientIp, receivedIp);
+    return file === undefined ? this.#callers?.blockOfAddress(clientIp) : { kind: 'blocked' };
   }
 
   /** Returns the upstream of a route, or undefined if Sluice responds to it itself. */

@@ -56,15 +56,15 @@ export const serverSettings = section(
     maxConnections: integer(
       { min: 1, default: 10_000 },
       'Maximum number of client connections. At the maximum, a new connection replaces ' +
-        'the connection that has been idle longest. With `workers`, set it to two to three times ' +
+        'the connection that has been idle longest, or else a connection of a much larger ' +
+        'client. With `workers`, set it to two to three times ' +
         'the expected number. On Linux, each process lowers its maximum to just under half of ' +
         'its limit of open files if necessary.',
     ),
     maxConnectionsPerClient: integer(
       { min: 1, unset: 'default', examples: [100] },
       'Maximum number of connections from one IP address. It does not apply to trusted ' +
-        'proxies. Default: a quarter of `maxConnections`, so four addresses can occupy all ' +
-        'connections. Lower it if clients connect to Sluice directly.',
+        'proxies. Default: a quarter of `maxConnections`.',
     ),
     maxStreams: integer(
       { min: 1, unset: 'default', examples: [5_000] },

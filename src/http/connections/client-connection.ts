@@ -7,7 +7,8 @@ import type { Clock } from '../../base/clock.ts';
 import type { ErrorLog } from '../../base/logger.ts';
 import type { CidrSet } from '../../base/network/ip-address.ts';
 import type { Telemetry } from '../../base/vocabulary/telemetry.ts';
-import type { OpenConnection } from '../../overload/connection-limits.ts';
+import type { Loss, OpenConnection } from '../../overload/connection-limits.ts';
+import { LOSS } from '../../overload/connection-limits.ts';
 import type { ConnectionMemory } from '../../overload/connection-memory.ts';
 import type { HandshakeQueue } from '../../overload/handshake-queue.ts';
 import type { ReadScheduler } from '../../overload/read-scheduler.ts';
@@ -51,6 +52,10 @@ export class ClientConnection implements Guard {
   readonly #transport: Socket;
   /** Whether Sluice has closed the connection because of a bug, so the client is not to blame. */
   hasMetBug = false;
+  /** Whether Sluice has closed the connection to make room for another client. */
+  wasDisplaced = false;
+  /** Whether a PROXY header has been read, after which `peer` no longer changes. */
+  hasProxyHeader = false;
   readonly #errors: ErrorLog;
   #isTrusted = false;
   #trustedIn: CidrSet | undefined = undefined;
@@ -144,6 +149,18 @@ export class ClientConnection implements Guard {
     runGuarded(this, () => this.protocol?.evict(excess));
   }
 
+  /** What the client would lose if the connection were closed now. */
+  get loss(): Loss {
+    return this.protocol?.loss ?? LOSS.nothing;
+  }
+
+  /** Aborts the connection and its requests, to make room for another client. Never throws. */
+  displace(): void {
+    this.wasDisplaced = true;
+    // After a normal close, a response without a length would look complete.
+    runGuarded(this, () => this.reset());
+  }
+
   /** Whether the connection carries requests of many clients, which can be ended separately. */
   get isMultiplexedProxy(): boolean {
     return this.isShared && this.protocol?.endLargeRequests !== undefined;
@@ -164,13 +181,14 @@ export class ClientConnection implements Guard {
   }
 
   /**
-   * Counts the connection for another address, because the peer is a proxy that uses it for one
-   * client only.
-   * @param address in canonical form
+   * Counts the connection anew after its PROXY header, because the peer is a proxy that uses it for
+   * one client only.
+   * @param address in canonical form. It is the proxy's own address if the header names no client
    */
   assignTo(address: string, owner: Pick<ConnectionOwner, 'register'>): void {
     this.registration.remove();
     this.peer = address;
+    this.hasProxyHeader = true;
     this.#trustedIn = undefined;
     this.registration = owner.register(this);
   }
@@ -254,6 +272,8 @@ export interface ConnectionProtocol {
    */
   readonly idleSince: number | undefined;
   readonly buffered: number;
+  /** The loss of its most valuable request. It is undefined if no request is in progress. */
+  readonly loss?: Loss | undefined;
   evict(excess: number): void;
   /** Like `evict`, but keeps the connection and its small requests. Returns the freed bytes. */
   endLargeRequests?(excess: number): number;
@@ -291,6 +311,8 @@ export interface CarrierUser {
   requestFailed(error: HttpError): void;
   /** Bytes held for the request. */
   readonly buffered: number;
+  /** What the client would lose if the request ended now. Services do not rate their requests. */
+  readonly loss?: Loss;
   /** The request is a gRPC call or a stream of Connect, whose messages may be far apart. */
   readonly mayPause: boolean;
   /** The request is in the queue of a limit, so its client is not expected to send anything. */

@@ -67,7 +67,7 @@ export class ProxyProtocol implements ConnectionProtocol {
     else {
       this.#stop();
       this.#client.proxyHeaderBytes = header.length;
-      if (header.client !== undefined) this.#client.assignTo(header.client, this.#owner);
+      this.#client.assignTo(header.client ?? this.#client.peer, this.#owner);
       if (input.length > header.length) socket.unshift(input.subarray(header.length));
       this.#next(this.#client);
     }

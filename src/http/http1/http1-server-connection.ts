@@ -9,6 +9,7 @@ import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import type { Socket } from 'node:net';
 import { UNAUTHORIZED } from '../../base/network/statuses.ts';
+import type { Loss } from '../../overload/connection-limits.ts';
 import { FRAMING_BYTES_PER_UNIT, headerWork, REQUEST_WORK } from '../../overload/read-scheduler.ts';
 import type { TransferSource } from '../../overload/transfer.ts';
 import { PARTIAL_HEADER_BYTES, Transfer } from '../../overload/transfer.ts';
@@ -141,6 +142,10 @@ export class Http1ServerConnection
       readableLength +
       writableLength
     );
+  }
+
+  get loss(): Loss | undefined {
+    return this.#user?.loss;
   }
 
   evict(): void {
