@@ -12,9 +12,20 @@ const ENDLESS_WAIT_HINT =
   'check the address and the credentials of Redis; to serve without the customers and blocks, ' +
   'set startupTimeout and reload, unless a route has requireCustomer';
 
+/** Nothing reports that a peer with another message format has appeared or stopped. */
+const CHECK_PEERS_EVERY_MS = 1_000;
+const OTHER_FORMAT_HINT =
+  'a rolling upgrade would lose the customers, blocks and quotas of the running instances; keep ' +
+  'them running, roll this instance back, and follow the upgrade steps in CHANGELOG.md';
+const OTHER_FORMAT_GONE =
+  'the peers with a different message format have gone, and this instance starts without their ' +
+  'records';
+const OTHER_FORMAT_GONE_HINT =
+  'if they had customers or blocks, start instances on their data directories, or restore a backup';
+
 /**
  * The wait between the start of an instance and its readiness. The instance already serves
- * requests, so the wait only protects the traffic that follows `/readyz`. It has three independent
+ * requests, so the wait only protects the traffic that follows `/readyz`. It has four independent
  * conditions:
  *
  * - Without its records or the keys of a JWT issuer, an instance admits blocked clients and forged
@@ -25,6 +36,9 @@ const ENDLESS_WAIT_HINT =
  *   the instance waits for Redis without a timeout.
  * - Without any customers, a route with `requireCustomer` refuses every request. The instance waits
  *   for them without a timeout.
+ * - Peers with another message format cannot pass on their records, so a rollout that replaced them
+ *   would lose the records. An instance without records waits as long as such a peer is listed and
+ *   may be running. No setting ends this wait, because these peers are still ready to serve.
  *
  * A wait that has ended never begins again, so neither an outage nor a reload ends readiness.
  */
@@ -37,7 +51,10 @@ export class StartupWait {
   /** Whether `startupTimeout` applies to this instance, and has not passed yet. */
   #hasTimeLeft: boolean;
   #isWaiting: boolean;
+  /** Whether a peer with another message format has been a reason to wait. */
+  #hasWaitedForOtherFormat = false;
   #timer: Timer | undefined;
+  #peersTimer: Timer | undefined;
 
   /** Begins to wait, unless the data plane, which must have started, already has all it needs. */
   constructor(dataPlane: DataPlane, clock: Clock, logger: Logger) {
@@ -55,6 +72,9 @@ export class StartupWait {
     logger.warn({ reason: reasons.join('; ') }, 'not ready');
     limiter.records.onFirstSync(() => this.update());
     void limiter.tokens?.allKeysLoaded().then(() => this.update());
+    if (config.peers !== undefined) {
+      this.#peersTimer = clock.every(CHECK_PEERS_EVERY_MS, () => this.update());
+    }
     this.update();
   }
 
@@ -67,9 +87,13 @@ export class StartupWait {
   update(): void {
     if (!this.#isWaiting) return;
     this.#checkTimeout();
+    this.#warnOfOtherFormat();
     if (this.#findReasons().length > 0) return;
 
     this.stop();
+    if (this.#hasWaitedForOtherFormat && this.#hasNoRecords()) {
+      this.#logger.warn({ hint: OTHER_FORMAT_GONE_HINT }, OTHER_FORMAT_GONE);
+    }
     this.#logger.info({}, 'ready');
   }
 
@@ -77,6 +101,7 @@ export class StartupWait {
   stop(): void {
     this.#isWaiting = false;
     this.#timer?.cancel();
+    this.#peersTimer?.cancel();
   }
 
   /** Sets the timer to the rest of the active `startupTimeout`, or warns that it has passed. */
@@ -100,8 +125,18 @@ export class StartupWait {
     }
   }
 
+  #warnOfOtherFormat(): void {
+    const reason = this.#otherFormatReason();
+    if (reason === undefined || this.#hasWaitedForOtherFormat) return;
+
+    this.#hasWaitedForOtherFormat = true;
+    this.#logger.warn({ reason, hint: OTHER_FORMAT_HINT }, 'still not ready');
+  }
+
   #findReasons(): string[] {
     const reasons = this.#hasTimeLeft ? this.#missingData() : [];
+    const otherFormat = this.#otherFormatReason();
+    if (otherFormat !== undefined) reasons.unshift(otherFormat);
     if (!this.#hasTimeLeft && this.#mustWaitForRedis()) reasons.push(this.#missingRecords());
     if (this.#mustWaitForCustomers()) {
       const source = sourceOfRecords(this.#dataPlane.config);
@@ -117,8 +152,11 @@ export class StartupWait {
    * count, because it lacks the blocks that were added while the instance was stopped.
    */
   #missingData(): string[] {
-    const { records, tokens } = this.#dataPlane.limiter;
-    const missing = records.awaitsFirstSync ? [this.#missingRecords()] : [];
+    const { config, limiter } = this.#dataPlane;
+    const { records, tokens } = limiter;
+    // Without Redis, no sync is complete while a peer has another format, so time does not help.
+    const canArrive = config.redis !== undefined || this.#peerWithOtherFormat() === undefined;
+    const missing = records.awaitsFirstSync && canArrive ? [this.#missingRecords()] : [];
     for (const { issuer, reason } of tokens?.issuersWithoutKeys() ?? []) {
       missing.push(`the keys of ${issuer} have not been loaded yet (${reason})`);
     }
@@ -130,6 +168,29 @@ export class StartupWait {
     const source = sourceOfRecords(config);
     const cause = limiter.records.lastSyncFailure ?? 'the first sync is in progress';
     return `the customers and blocks have not been loaded from ${source} yet (${cause})`;
+  }
+
+  /** Describes the wait for a peer with another message format, if the instance must wait. */
+  #otherFormatReason(): string | undefined {
+    const peer = this.#peerWithOtherFormat();
+    if (peer === undefined || !this.#hasNoRecords()) return undefined;
+    return (
+      `the peer ${peer} uses a different message format, so its customers and blocks cannot be ` +
+      'loaded (follow the upgrade steps in CHANGELOG.md)'
+    );
+  }
+
+  #peerWithOtherFormat(): string | undefined {
+    return this.#dataPlane.limiter.sharing.peers?.network.seedsWithOtherFormat()[0];
+  }
+
+  /**
+   * A complete sync without any record proves nothing: it may have come from another new instance,
+   * or from a Redis that is just being added. Neither does a change through the admin API.
+   */
+  #hasNoRecords(): boolean {
+    const { limiter } = this.#dataPlane;
+    return limiter.lacksRecords || limiter.records.size === 0;
   }
 
   /** Returns whether the instance knows nothing of its customers, and has no timeout for that. */

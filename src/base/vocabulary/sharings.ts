@@ -18,7 +18,7 @@ export interface Sharing {
      * to 9 are taken.
      */
     readonly subject: number;
-    /** Whether a message is signed once for all peers, instead of for its one receiver. */
+    /** Whether a message is sealed once for all peers, instead of for its one receiver. */
     readonly isBroadcast: boolean;
   };
 }

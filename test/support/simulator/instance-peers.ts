@@ -41,6 +41,9 @@ class FixedMembership implements OwnedMembership {
   silentSeeds(): readonly string[] {
     return [];
   }
+  seedsWithOtherFormat(): readonly string[] {
+    return [];
+  }
   receivedFrom(): void {}
   async verify(): Promise<void> {}
   start(): void {}

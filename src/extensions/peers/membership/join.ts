@@ -6,6 +6,7 @@ import { PeerError, reasonOf } from '../../../base/errors.ts';
 import type { ErrorLog } from '../../../base/logger.ts';
 import type { Random } from '../../../base/random.ts';
 import type { Peer } from '../peer.ts';
+import { OtherFormatError } from '../transport/transport.ts';
 import type { Dissemination } from './dissemination.ts';
 import type { IsolationWarning } from './isolation-warning.ts';
 import type { MemberList } from './member-list.ts';
@@ -42,6 +43,8 @@ interface Seed {
   silentSince: number | undefined;
   /** It has been counted as a missing peer since its last response. */
   isCounted: boolean;
+  /** It has refused the message format of this instance. Later silence does not change this. */
+  hasOtherFormat: boolean;
 }
 
 /** The settings and dependencies of {@link Join}. */
@@ -117,6 +120,15 @@ export class Join {
     return [...this.#seeds.values()].filter(isSilent).map(({ name }) => name);
   }
 
+  /**
+   * Returns the seeds at which an instance with another message format runs. Only their replies to
+   * this instance's requests count, because anybody can connect to this instance.
+   */
+  seedsWithOtherFormat(): string[] {
+    const seeds = this.#seeds.values().filter(({ hasOtherFormat }) => hasOtherFormat);
+    return Array.from(seeds, ({ address }) => address);
+  }
+
   /** @param addresses all that discovery lists now */
   discovered(addresses: readonly string[]): void {
     const listed = new Set(addresses.slice(0, MAX_MEMBERS));
@@ -167,6 +179,7 @@ export class Join {
     const record = list.get(seed.name);
     if (record === undefined || !isPresent(record.state)) return true;
     this.#undecided.delete(seed);
+    seed.hasOtherFormat = false;
     this.#tried(seed);
     return false;
   }
@@ -204,6 +217,7 @@ export class Join {
     this.#undecided.delete(seed);
     seed.silentSince = undefined;
     seed.isCounted = false;
+    seed.hasOtherFormat = false;
     seed.retries = 0;
     isolation.forget(seed.address);
     this.#duplicates.delete(seed);
@@ -238,9 +252,11 @@ export class Join {
     if (isRefused) {
       seed.silentSince = undefined;
       seed.isCounted = false;
+      seed.hasOtherFormat = false;
       if (record !== undefined && !isPresent(record.state)) suspicion.connectionRefused(record);
       return;
     }
+    seed.hasOtherFormat ||= error instanceof OtherFormatError;
     seed.silentSince ??= ticks();
     // Counted only once, so that a forgotten peer does not become a missing one again.
     if (record !== undefined) seed.isCounted = true;
@@ -261,6 +277,7 @@ export class Join {
       dueAt: this.#options.ticks(),
       silentSince: undefined,
       isCounted: false,
+      hasOtherFormat: false,
     };
     this.#seeds.set(address, seed);
     this.#rotation.add(seed);

@@ -180,6 +180,11 @@ export class Swim implements Membership {
     return this.#join.silentSeeds();
   }
 
+  /** See {@link Join.seedsWithOtherFormat}. */
+  seedsWithOtherFormat(): readonly string[] {
+    return this.#join.seedsWithOtherFormat();
+  }
+
   /** Starts the protocol. The channel must be able to send. */
   start(): void {
     const { clock, random } = this.#options;

@@ -4,7 +4,13 @@ import { afterTimeout } from '../../../base/clock.ts';
 import { codeOf, PeerError, reasonOf, UnsentRequestError } from '../../../base/errors.ts';
 import { MAX_REQUEST_ID, numberedFrame, REQUEST } from './frame.ts';
 import type { FrameStream } from './frame-stream.ts';
-import { MAX_PENDING_BYTES, MAX_PENDING_REQUESTS, REQUEST_TIMEOUT_MS } from './transport.ts';
+import type { Mismatch } from './transport.ts';
+import {
+  MAX_PENDING_BYTES,
+  MAX_PENDING_REQUESTS,
+  OtherFormatError,
+  REQUEST_TIMEOUT_MS,
+} from './transport.ts';
 
 /** A request fails when this many connections that were opened after it have broken. */
 export const MAX_CONNECTS = 2;
@@ -93,6 +99,15 @@ export class PendingRequests {
 
   failAll(reason: string): void {
     for (const id of this.#requests.keys()) this.fail(id, reason);
+  }
+
+  /** Fails all requests, because the peer has refused the greeting of this instance. */
+  greetingRefused(mismatch: Mismatch): void {
+    const error =
+      mismatch === 'version'
+        ? new OtherFormatError(this.#to)
+        : requestError(this.#to, 'the peer does not accept the peers.secret of this instance');
+    for (const id of this.#requests.keys()) this.#take(id)?.response.reject(error);
   }
 
   /** Notes that an attempt to connect begins. */

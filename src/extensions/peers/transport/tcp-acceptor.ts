@@ -1,6 +1,6 @@
 /**
  * The TCP connections that peers (other instances) open to this instance. Anyone can connect, so a
- * connection must first prove itself with a signed greeting, and its time and memory are bounded.
+ * connection must first prove itself with a sealed greeting, and its time and memory are bounded.
  * Its frames are then passed to the `TransportHandler`. `tcp-connection.ts` is the other end.
  */
 import type { Socket } from 'node:net';

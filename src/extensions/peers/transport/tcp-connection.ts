@@ -47,10 +47,6 @@ const FRAME_LIMITS: ReadonlyMap<number, number> = new Map([
   [DECLINED, ID_BYTES],
   [REFUSED, 1],
 ]);
-const REFUSALS: Readonly<Record<Mismatch, string>> = {
-  version: 'the peer uses a different message format',
-  unauthenticated: 'the peer does not accept the peers.secret of this instance',
-};
 
 /** The settings and dependencies of {@link TcpConnection}. */
 export interface TcpConnectionOptions {
@@ -267,7 +263,7 @@ export class TcpConnection {
     }
 
     this.#options.onRefused(mismatch);
-    this.#requests.failAll(REFUSALS[mismatch]);
+    this.#requests.greetingRefused(mismatch);
     this.#failed();
   }
 

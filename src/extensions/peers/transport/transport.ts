@@ -1,4 +1,5 @@
 /** The contract between the network and the code that talks to peers. */
+import { PeerError } from '../../../base/errors.ts';
 import type { PeerRejection } from '../../../base/vocabulary/telemetry.ts';
 
 /** Maximum size of a request or response in bytes. */
@@ -46,6 +47,7 @@ export interface Transport {
    *
    * @throws PeerError SLUICE_PEER_UNREACHABLE if no response arrives in time; `refused`: the peer's
    *   machine refused the connection
+   * @throws OtherFormatError if the peer refuses the message format of this instance
    * @throws UnsentRequestError if this instance cannot send another request now
    */
   request(to: string, bytes: Uint8Array): Promise<Uint8Array>;
@@ -59,6 +61,16 @@ export interface Transport {
  */
 export const MISMATCHES = ['version', 'unauthenticated'] as const satisfies PeerRejection[];
 export type Mismatch = (typeof MISMATCHES)[number];
+
+/**
+ * The program at an address has refused the message format of this instance. Instances without a
+ * common format cannot authenticate each other, so only the address vouches for this answer.
+ */
+export class OtherFormatError extends PeerError {
+  constructor(to: string) {
+    super(`request to ${to} failed: the peer uses a different message format`, false);
+  }
+}
 
 /** Receives what a {@link Transport} reads from the network. Its methods must not throw. */
 export interface TransportHandler {

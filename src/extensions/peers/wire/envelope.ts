@@ -1,37 +1,35 @@
-/** The authenticated envelope around each message between peers. */
-import assert from 'node:assert/strict';
+/** The encrypted envelope around each message between peers. */
 import type { Clock } from '../../../base/clock.ts';
 import { WireError } from '../../../base/errors.ts';
 import type { PeerRejection } from '../../../base/vocabulary/telemetry.ts';
 import type { Peer } from '../peer.ts';
 import { MAX_NUMBER_BYTES, Reader, Writer } from './binary.ts';
-import { PeerKey, TAG_BYTES } from './peer-key.ts';
+import { CIPHER_BYTES, PeerCipher, tagOf } from './peer-cipher.ts';
 import { MAX_CLOCK_GAP_MS, ReplayGuard } from './replay-guard.ts';
 
 // The first byte of a message.
 const MAGIC = 0xe0;
 const MAGIC_MASK = 0xf0;
-const VERSION = 1;
+const VERSION = 2;
 // The second byte has the flags, and the third byte the subject.
 const FLAGS_AT = 1;
 const KIND_MASK = 0b011;
 const ADDRESSED = 0b100;
 const ALL_FLAGS = KIND_MASK | ADDRESSED;
 const SUBJECT_AT = 2;
-const FIXED_BYTES = 3;
-/** The header has three numbers: the incarnation, the sequence number and the time. */
+/** Three numbers precede the payload: the incarnation, the sequence number and the time. */
 const NUMBERS = 3;
 /** The shortest address has a length and one character, and the shortest number one byte. */
-const MIN_BYTES = FIXED_BYTES + 2 + NUMBERS + TAG_BYTES;
+const MIN_BYTES = CIPHER_BYTES + 2 + NUMBERS;
 
 /** `hello` opens a connection. */
 export type EnvelopeKind = 'message' | 'request' | 'response' | 'hello';
 const KINDS: readonly EnvelopeKind[] = ['message', 'request', 'response', 'hello'];
 
-/** A signed message. */
+/** An encrypted message. */
 export interface Sealed {
   readonly bytes: Buffer;
-  /** Its signature. A response is bound to that of its request. */
+  /** Its authentication tag. A response is bound to the tag of its request. */
   readonly tag: string;
 }
 
@@ -40,11 +38,10 @@ export interface Opened {
   readonly kind: EnvelopeKind;
   readonly subject: number;
   readonly from: Peer;
-  /** Whether the message was signed for this instance alone. */
+  /** Whether the message was sealed for this instance alone. */
   readonly isAddressed: boolean;
   /** When it was sent, by the sender's clock. */
   readonly time: number;
-  /** Part of the received bytes, not copied. */
   readonly payload: Uint8Array;
   readonly tag: string;
 }
@@ -57,38 +54,37 @@ export interface Rejected {
 }
 
 /**
- * Signs and verifies all messages between peers. Format, version 1:
+ * Seals and opens all messages between peers. In version 2 of the format, a message is what
+ * {@link PeerCipher} makes of this header and this plaintext:
  *
- *     1 byte    0xE0 + version
- *     1 byte    kind (bits 0 and 1), addressed (bit 2)
- *     1 byte    subject
- *     text      the sender's address, preceded by its length
- *     numbers   the sender's incarnation, the sequence number, the wall time in milliseconds
- *     bytes     payload
- *     16 bytes  HMAC-SHA-256 of all earlier bytes and the context
+ *     header     1 byte    0xE0 + version
+ *                1 byte    kind (bits 0 and 1), addressed (bit 2)
+ *                1 byte    subject
+ *     plaintext  text      the sender's address, preceded by its length
+ *                numbers   the sender's incarnation, the sequence number, the Unix milliseconds
+ *                bytes     payload
  *
- * Numbers as {@link Writer.number}. The context is not sent: the receiver's address if `addressed`,
- * the tag of the request for a response, otherwise nothing. It is signed after the body, followed
- * by its length in one byte.
+ * Numbers as {@link Writer.number}. The cipher's context is the receiver's address if `addressed`,
+ * the tag of the request for a response, and otherwise empty.
  *
- * **Protects against** forged and modified messages, provided that the secret cannot be guessed;
+ * **Protects against** eavesdropping, forgery and changes, provided that nobody guesses the secret;
  * and against replays: each sequence number of a sender is accepted once, within the last 8,192;
  * messages of an earlier incarnation are rejected; and so are messages older than 10 s. A response
  * is only valid for its request.
  *
- * **Does not protect against** eavesdropping: counters and their keys are not encrypted. An
- * attacker on the path can drop, delay (up to 10 s) and reorder messages, which counters that are
- * merged by maximum tolerate. A message that is not addressed can be replayed once to instances
- * that it was not sent to, and those of the last 10 s once to an instance that has just started, so
- * it must be true for every receiver. With the secret, an attacker can use the address of any
- * instance. An instance whose clock differs by more than 10 s is rejected by all others, and
- * rejects them.
+ * **Does not protect against** traffic analysis: the header, the size and the time of a message are
+ * visible. An attacker on the path can drop, delay (up to 10 s) and reorder messages, which
+ * counters that are merged by maximum tolerate. A message that is not addressed can be replayed
+ * once to instances that it was not sent to, and those of the last 10 s once to an instance that
+ * has just started, so it must be true for every receiver. With the secret, an attacker can use the
+ * address of any instance. An instance whose clock differs by more than 10 s is rejected by all
+ * others, and rejects them.
  *
- * A signed message may be sent to many peers: sequence numbers belong to the sender.
+ * A sealed message may be sent to many peers: sequence numbers belong to the sender.
  */
 export class Envelope {
   readonly self: Peer;
-  #keys: Keys;
+  #cipher: PeerCipher;
   readonly #clock: Clock;
   readonly #senders: ReplayGuard;
   readonly #head: Writer;
@@ -98,8 +94,8 @@ export class Envelope {
   #sessions = 0;
 
   /**
-   * @param secrets the first signs, and all are accepted, so that a fleet can replace its secret
-   *   one instance at a time
+   * @param secrets the first encrypts, and all are accepted, so that a fleet can replace its
+   *   secret one instance at a time
    * @throws SluiceError SLUICE_WIRE_MALFORMED for an address that is not 1 to 255 characters of
    *   printable ASCII
    */
@@ -108,15 +104,12 @@ export class Envelope {
       throw new WireError(`"${self.address}" cannot be a host's address`);
 
     this.self = self;
-    this.#keys = keysOf(secrets);
+    this.#cipher = new PeerCipher(secrets);
     this.#clock = clock;
     this.#senders = new ReplayGuard(clock);
 
-    // The start of the header is equal in all messages, except for the flags and the subject.
+    // The start of the plaintext is equal in all messages.
     this.#head = new Writer(envelopeBytes(self));
-    this.#head.byte(MAGIC | VERSION);
-    this.#head.byte(0);
-    this.#head.byte(0);
     this.#head.shortText(self.address);
     this.#head.number(self.incarnation);
     this.#headBytes = this.#head.length;
@@ -124,11 +117,11 @@ export class Envelope {
 
   /** Replaces the secrets. Sequence numbers continue, so earlier messages cannot be replayed. */
   useSecrets(secrets: readonly string[]): void {
-    this.#keys = keysOf(secrets);
+    this.#cipher = new PeerCipher(secrets);
   }
 
   /**
-   * Signs a payload under the next sequence number.
+   * Encrypts a payload under the next sequence number.
    * @param to if set, only the peer with this address accepts the message
    */
   seal(
@@ -144,7 +137,7 @@ export class Envelope {
     return this.#seal(kind, subject, payload, sequence, to !== undefined, to ?? '');
   }
 
-  /** Signs the response to a request. Only the requester can open it. */
+  /** Encrypts the response to a request. It opens only as the response to that request. */
   sealResponse(request: Opened, payload: Uint8Array): Sealed {
     return this.#seal('response', request.subject, payload, 0, false, request.tag);
   }
@@ -172,23 +165,21 @@ export class Envelope {
     head.number(sequence);
     head.number(this.#clock.now());
 
-    const bytes = Buffer.allocUnsafe(head.length + payload.length + TAG_BYTES);
-    bytes.set(head.view());
-    bytes[FLAGS_AT] = KINDS.indexOf(kind) | (isAddressed ? ADDRESSED : 0);
-    bytes[SUBJECT_AT] = subject;
-    bytes.set(payload, head.length);
-    this.#keys.signing.sign(bytes, context);
+    const flags = KINDS.indexOf(kind) | (isAddressed ? ADDRESSED : 0);
+    const header = [MAGIC | VERSION, flags, subject] as const;
+    const bytes = this.#cipher.encrypt(header, [head.view(), payload], context);
     return { bytes, tag: tagOf(bytes) };
   }
 
   #open(data: Uint8Array, requestTag: string | undefined): Opened | Rejected {
-    if (data.length < MIN_BYTES) return rejected('malformed');
-    const bytes = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
-    const first = bytes.readUInt8(0);
-    const flags = bytes.readUInt8(FLAGS_AT);
+    // The version comes before the length, because another format may have shorter messages.
+    const first = data[0] ?? 0;
     if ((first & MAGIC_MASK) !== MAGIC) return rejected('malformed');
     if (first !== (MAGIC | VERSION)) return rejected('version');
+    if (data.length < MIN_BYTES) return rejected('malformed');
 
+    const bytes = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+    const flags = bytes.readUInt8(FLAGS_AT);
     const kind = KINDS[flags & KIND_MASK];
     const isAddressed = (flags & ADDRESSED) !== 0;
     if (
@@ -199,14 +190,12 @@ export class Envelope {
       return rejected('malformed');
     }
 
-    // The signature is verified before anything else is parsed.
     const context = requestTag ?? (isAddressed ? this.self.address : '');
-    if (!this.#keys.accepted.some((key) => key.verify(bytes, context))) {
-      return rejected('unauthenticated');
-    }
+    const plaintext = this.#cipher.decrypt(bytes, context);
+    if (plaintext === undefined) return rejected('unauthenticated');
 
     try {
-      const reader = new Reader(bytes.subarray(FIXED_BYTES, bytes.length - TAG_BYTES));
+      const reader = new Reader(plaintext);
       const address = reader.text();
       const incarnation = reader.number();
       const sequence = reader.number();
@@ -243,23 +232,7 @@ export class Envelope {
 
 /** Maximum number of bytes that the envelope adds to a payload. */
 export function envelopeBytes(self: Peer): number {
-  return FIXED_BYTES + 1 + self.address.length + NUMBERS * MAX_NUMBER_BYTES + TAG_BYTES;
-}
-
-interface Keys {
-  readonly signing: PeerKey;
-  readonly accepted: readonly PeerKey[];
-}
-
-function keysOf(secrets: readonly string[]): Keys {
-  const accepted = secrets.map((secret) => new PeerKey(secret));
-  const [signing] = accepted;
-  assert(signing, 'validation rejects an empty list of secrets');
-  return { signing, accepted };
-}
-
-function tagOf(bytes: Buffer): string {
-  return bytes.toString('latin1', bytes.length - TAG_BYTES);
+  return CIPHER_BYTES + 1 + self.address.length + NUMBERS * MAX_NUMBER_BYTES;
 }
 
 function rejected(reason: PeerRejection, from?: Peer): Rejected {

@@ -1,7 +1,7 @@
 /**
- * Gives each part of Sluice an authenticated channel to its peers. The parts, such as membership,
+ * Gives each part of Sluice an encrypted channel to its peers. The parts, such as membership,
  * records and the sharing strategies, share one transport, so each message names its part: the
- * subject. The envelope around a message has its sender and its signature.
+ * subject. The envelope around a message names its sender, and proves that it is authentic.
  */
 import type { Clock } from '../../../base/clock.ts';
 import { PeerError, WireError } from '../../../base/errors.ts';
@@ -19,7 +19,7 @@ function needsAddress(subject: number, kind: EnvelopeKind): boolean {
   return SUBJECTS[subject]?.addressed.includes(kind) === true;
 }
 
-/** A signed message contains the time, so it is not reused for longer than this. */
+/** A sealed message contains the time, so it is not reused for longer than this. */
 const REUSE_MS = 1_000;
 const WARN_EVERY_MS = 60_000;
 /** An instance repeats its request to a listed address within this time. */
@@ -27,7 +27,9 @@ const DUPLICATE_MS = 15_000;
 const MISMATCH_WARNINGS: Readonly<Record<Mismatch, { message: string; hint: string }>> = {
   version: {
     message: 'peers: a peer uses a different message format, so messages are rejected',
-    hint: 'run the same version of Sluice on all instances',
+    hint:
+      'limits and records are not shared with that peer; run the same version of Sluice on all ' +
+      'instances, and follow the upgrade steps in CHANGELOG.md',
   },
   unauthenticated: {
     message: 'peers: a peer has a different secret, so limits and records are not shared with it',
@@ -41,7 +43,7 @@ const MISMATCH_WARNINGS: Readonly<Record<Mismatch, { message: string; hint: stri
 /** The settings and dependencies of {@link Messenger}. */
 export interface MessengerOptions {
   readonly self: Peer;
-  /** The first secret signs, and all are accepted. */
+  /** The first secret encrypts, and all are accepted. */
   readonly secrets: readonly string[];
   /** Started separately. */
   readonly transport: Transport;
@@ -52,7 +54,7 @@ export interface MessengerOptions {
 }
 
 /**
- * Sends and receives the messages of all subjects over one transport. Signs and verifies them,
+ * Sends and receives the messages of all subjects over one transport. Seals and opens them,
  * passes each to the receiver of its subject, and counts messages and bytes, including envelope and
  * framing.
  */
@@ -104,16 +106,16 @@ export class Messenger {
     const isAddressed = needsAddress(subject, 'message');
     const { self, transport, clock } = this.#options;
     const maxPayload = transport.maxMessage - envelopeBytes(self);
-    const signed = new SignedMessages();
+    const sealed = new SealedMessages();
     return {
       maxPayload,
       maxRequest: transport.maxRequest - envelopeBytes(self),
       send: (to, payload) => {
         if (payload.length > maxPayload)
           throw new RangeError(`a message of ${payload.length} bytes is too large`);
-        const sign = (): Buffer =>
+        const seal = (): Buffer =>
           this.#envelope.seal('message', subject, payload, isAddressed ? to : undefined).bytes;
-        const bytes = isAddressed ? sign() : signed.get(to, payload, clock.monotonic(), sign);
+        const bytes = isAddressed ? seal() : sealed.get(to, payload, clock.monotonic(), seal);
         this.#count(traffic, 'sent', bytes.length + transport.framing.message);
         transport.send(to, bytes);
       },
@@ -265,19 +267,19 @@ export class Messenger {
   }
 }
 
-/** Signs a payload once for all receivers. */
-class SignedMessages {
-  readonly #signed = new WeakMap<Uint8Array, { bytes: Buffer; at: number; sentTo: Set<string> }>();
+/** Seals a payload once for all receivers. */
+class SealedMessages {
+  readonly #sealed = new WeakMap<Uint8Array, { bytes: Buffer; at: number; sentTo: Set<string> }>();
 
   /** Each receiver gets the same bytes only once, because it would reject them as a replay. */
-  get(to: string, payload: Uint8Array, now: number, sign: () => Buffer): Buffer {
-    const known = this.#signed.get(payload);
+  get(to: string, payload: Uint8Array, now: number, seal: () => Buffer): Buffer {
+    const known = this.#sealed.get(payload);
     if (known !== undefined && now - known.at < REUSE_MS && !known.sentTo.has(to)) {
       known.sentTo.add(to);
       return known.bytes;
     }
-    const bytes = sign();
-    this.#signed.set(payload, { bytes, at: now, sentTo: new Set([to]) });
+    const bytes = seal();
+    this.#sealed.set(payload, { bytes, at: now, sentTo: new Set([to]) });
     return bytes;
   }
 }

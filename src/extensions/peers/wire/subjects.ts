@@ -4,12 +4,12 @@ import { PEER_SHARINGS, SHARINGS } from '../../../base/vocabulary/sharings.ts';
 import type { PeerTraffic } from '../../../base/vocabulary/telemetry.ts';
 import type { EnvelopeKind } from './envelope.ts';
 
-/** What the messages with one subject byte are for, and how they are signed. */
+/** What the messages with one subject byte are for, and how they are sealed. */
 export interface EnvelopeSubject {
   readonly traffic: PeerTraffic;
   /**
-   * The kinds that are signed for their receiver, so they cannot be replayed to another member.
-   * Other kinds are signed once for all receivers.
+   * The kinds that are sealed for their receiver, so they cannot be replayed to another member.
+   * Other kinds are sealed once for all receivers.
    */
   readonly addressed: readonly EnvelopeKind[];
 }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { createHmac } from 'node:crypto';
+import { createDecipheriv, createHmac } from 'node:crypto';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { WireError } from '../../../../src/base/errors.ts';
@@ -7,7 +7,6 @@ import { seededRandom } from '../../../../src/base/random.ts';
 import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
 import type { Opened, Rejected } from '../../../../src/extensions/peers/wire/envelope.ts';
 import { Envelope, envelopeBytes } from '../../../../src/extensions/peers/wire/envelope.ts';
-import { PeerKey } from '../../../../src/extensions/peers/wire/peer-key.ts';
 import { chosenSeed, randomRuns } from '../../../support/inputs/random-runs.ts';
 
 const A = { address: '10.0.0.1:7946', incarnation: 1_700_000_000_000 };
@@ -55,45 +54,42 @@ describe('the envelope', () => {
     );
   });
 
-  it('encodes version 1 to the recorded bytes', () => {
+  it('encodes version 2 as the format describes it', () => {
     const { a } = pair();
-    const { bytes } = a.seal('message', 3, Buffer.from('abc'));
-    const body = [
-      ...[
-        'e1',
-        '00',
-        '03',
-        '0d',
-        Buffer.from(A.address).toString('hex'),
-        '80d095ffbc31',
-        '01',
-        '80d095ffbc31',
-      ],
-      Buffer.from('abc').toString('hex'),
-    ].join('');
-    // The tag was computed independently, from the description of the format.
-    assert.equal(bytes.toString('hex'), `${body}738509c1c812db5d2d56042fd6950832`);
+    a.seal('hello', 0, PAYLOAD);
+    const { bytes } = a.seal('message', 3, Buffer.from('abc'), B.address);
+    assert.equal(bytes.toString('hex', 0, 3), 'e20403');
+    assert.equal(bytes.toString('hex', 19, 22), '000001');
+
+    const nonce = Buffer.from('000000000000000000000001', 'hex');
+    const decipher = createDecipheriv('aes-256-gcm', derived(bytes.subarray(3, 19)), nonce);
+    decipher.setAAD(Buffer.concat([bytes.subarray(0, 22), Buffer.from(B.address)]));
+    decipher.setAuthTag(bytes.subarray(-16));
+    const plaintext = Buffer.concat([decipher.update(bytes.subarray(22, -16)), decipher.final()]);
+
+    const sender = `0d${Buffer.from(A.address).toString('hex')}80d095ffbc31`;
+    assert.equal(plaintext.toString('hex'), `${sender}0180d095ffbc31616263`);
   });
 
-  it('computes HMAC-SHA-256 for short and long bodies and any context', () => {
-    const key = new PeerKey(SECRET);
-    for (const length of [0, 1, 55, 56, 63, 64, 65, 1_400, 4_094, 4_095, 4_096, 5_000, 100_000]) {
-      for (const context of ['', 'x'.repeat(255), '\xff\x00\x80']) {
-        const bytes = Buffer.alloc(length + 16, 0xa5);
-        key.sign(bytes, context);
-        assert.equal(key.verify(bytes, context), true);
-        const hmac = createHmac('sha256', derived());
-        hmac
-          .update(bytes.subarray(0, length))
-          .update(context, 'latin1')
-          .update(Buffer.of(context.length));
-        assert.equal(
-          bytes.toString('hex', length),
-          hmac.digest('hex').slice(0, 32),
-          `${length}, ${context.length}`,
-        );
+  it('never repeats a salt and a counter, whatever the kind, the secrets or the process', () => {
+    const { clock, a, b } = pair();
+    const twin = new Envelope(A, [SECRET], clock);
+    const nonces: string[] = [];
+    for (const secrets of [[SECRET], [SECRET], ['another secret', SECRET], [SECRET]]) {
+      for (const sender of [a, twin]) {
+        sender.useSecrets(secrets);
+        const request = opened(sender.open(b.seal('request', 1, PAYLOAD).bytes));
+        const sealed = [
+          ...(['message', 'request', 'hello'] as const).map((kind) =>
+            sender.seal(kind, 1, PAYLOAD),
+          ),
+          sender.sealResponse(request, PAYLOAD),
+          sender.sealResponse(request, PAYLOAD),
+        ];
+        nonces.push(...sealed.map(({ bytes }) => bytes.toString('hex', 3, 22)));
       }
     }
+    assert.equal(new Set(nonces).size, nonces.length);
   });
 
   it('rejects an address that cannot be encoded', () => {
@@ -127,6 +123,17 @@ describe('a list of secrets', () => {
     }
   });
 
+  it('stops accepting a secret that is removed, and forgets no sequence number', () => {
+    const { a, b } = pair();
+    const { bytes } = a.seal('message', 1, PAYLOAD);
+    assert.equal(reason(b.open(bytes)), 'opened');
+    b.useSecrets([NEW]);
+    assert.equal(reason(b.open(a.seal('message', 1, PAYLOAD).bytes)), 'unauthenticated');
+    b.useSecrets([NEW, SECRET]);
+    assert.equal(reason(b.open(bytes)), 'replayed');
+    assert.equal(reason(b.open(a.seal('message', 1, PAYLOAD).bytes)), 'opened');
+  });
+
   it('accepts a message with the second secret only once', () => {
     const { a, clock } = pair();
     const b = new Envelope(B, [NEW, SECRET], clock);
@@ -136,7 +143,7 @@ describe('a list of secrets', () => {
 });
 
 describe('an envelope is rejected', () => {
-  it('if it was signed with another secret', () => {
+  it('if it was sealed with another secret', () => {
     const { clock, b } = pair();
     const stranger = new Envelope(A, [`${SECRET}!`], clock);
     assert.equal(reason(b.open(stranger.seal('message', 1, PAYLOAD).bytes)), 'unauthenticated');
@@ -179,8 +186,13 @@ describe('an envelope is rejected', () => {
   it('if it has a later version', () => {
     const { a, b } = pair();
     const { bytes } = a.seal('message', 1, PAYLOAD);
-    bytes[0] = 0xe2;
+    bytes[0] = 0xe3;
     assert.equal(reason(b.open(bytes)), 'version');
+  });
+
+  it('if it has version 1, even if it is shorter than any message of this version', () => {
+    const greeting = Buffer.alloc(36).fill(0xe1, 0, 1);
+    assert.equal(reason(pair().b.open(greeting)), 'version');
   });
 
   it('if it is replayed, also out of order', () => {
@@ -287,11 +299,11 @@ describe('an envelope is rejected', () => {
   });
 });
 
-function derived(): Buffer {
+function derived(salt: Buffer): Buffer {
   // RFC 5869: extract, then the first block of expand.
-  const extracted = createHmac('sha256', 'sluice peers').update(SECRET).digest();
+  const extracted = createHmac('sha256', salt).update(SECRET).digest();
   return createHmac('sha256', extracted)
-    .update('wire 1: HMAC-SHA-256')
+    .update('sluice peers, wire 2: AES-256-GCM')
     .update(Buffer.of(1))
     .digest();
 }

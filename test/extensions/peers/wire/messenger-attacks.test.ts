@@ -31,7 +31,7 @@ async function inject(to: TestMessenger, ...packets: Uint8Array[]): Promise<void
 }
 
 describe('a message', () => {
-  it('is signed once for all recipients, and again if a recipient gets it twice', async () => {
+  it('is sealed once for all recipients, and again if a recipient gets it twice', async () => {
     const [a, b, c] = [
       await startMessenger('udp'),
       await startMessenger('udp'),
@@ -51,7 +51,7 @@ describe('a message', () => {
     assert.deepEqual([b.rejected, c.rejected], [[], []]);
   });
 
-  it('is signed again after a second, because it contains its time', async () => {
+  it('is sealed again after a second, because it contains its time', async () => {
     const clock = new VirtualClock(systemClock.now());
     const a = await startMessenger('udp', { clock });
     const from = a.channel('mesh');
@@ -76,13 +76,13 @@ describe('a message', () => {
     await eventually('the message arrives', () => to.seen.length === 1);
     const recorded = Buffer.from(a.sent[0]?.bytes ?? []);
     const changed = Buffer.from(recorded);
-    changed[recorded.length - 20] = 0;
+    changed.writeUInt8(changed.readUInt8(changed.length - 20) ^ 1, changed.length - 20);
     await inject(
       b,
       recorded,
       recorded,
       changed,
-      recorded.subarray(0, 40),
+      recorded.subarray(0, 60),
       recorded.subarray(0, 5),
       Buffer.alloc(0),
     );

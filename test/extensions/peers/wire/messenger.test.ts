@@ -52,10 +52,31 @@ for (const name of ['udp', 'tcp'] as const) {
       assert.equal(to.seen[0]?.text.length, from.maxPayload);
       assert.throws(() => from.send(b.self.address, Buffer.alloc(from.maxPayload + 1)), RangeError);
       assert.ok((a.sent[0]?.bytes.length ?? 0) <= a.transport.maxMessage);
-      if (name === 'udp') assert.ok(from.maxPayload >= 1_162, `${from.maxPayload}`);
+      if (name === 'udp') assert.ok(from.maxPayload >= 1_143, `${from.maxPayload}`);
       const request = Buffer.alloc(from.maxRequest, 'y');
       to.receive({ message() {}, request: (_from, payload) => payload });
       assert.equal(Buffer.compare(await from.request(b.self.address, request), request), 0);
+    });
+
+    it('sends no payload in clear text', async () => {
+      const [a, b] = [await startMessenger(name), await startMessenger(name)];
+      const [from, to] = [a.channel('mesh'), b.channel('mesh')];
+      const transmitted: Uint8Array[] = [];
+      const request = a.transport.request.bind(a.transport);
+      a.transport.request = async (address, bytes) => {
+        const response = await request(address, bytes);
+        transmitted.push(bytes, response);
+        return response;
+      };
+
+      const payload = Buffer.from('ip=192.0.2.7');
+      from.send(b.self.address, payload);
+      assert.ok(Buffer.from(await from.request(b.self.address, payload)).includes(payload));
+      await eventually('the message arrives', () => to.seen.length === 1);
+
+      transmitted.push(...a.sent.map(({ bytes }) => bytes));
+      const readable = transmitted.map((bytes) => Buffer.from(bytes).includes(payload));
+      assert.deepEqual(readable, [false, false, false]);
     });
 
     it('rejects messages with another secret, and counts them', async () => {
@@ -107,7 +128,7 @@ for (const name of ['udp', 'tcp'] as const) {
     });
 
     it('names another message format on both sides, and does not blame the secret', async () => {
-      const [a, b] = [await startMessenger(name), await startMessenger(name, { format: 2 })];
+      const [a, b] = [await startMessenger(name), await startMessenger(name, { format: 1 })];
       const response = b.channel('mesh').request(a.self.address, Buffer.from('?'));
       await assert.rejects(response, /the peer uses a different message format$/);
       assert.deepEqual([a.warnings, b.warnings], [[OTHER_FORMAT], [OTHER_FORMAT]]);
