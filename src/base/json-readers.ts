@@ -11,7 +11,7 @@
  * TypeBox, which validates the admin API, is not used here: the library and every worker would have
  * to load its 360 KB.
  */
-import { Buffer } from 'node:buffer';
+import { asBuffer } from './as-buffer.ts';
 import { WireError } from './errors.ts';
 
 /** A value that `JSON.parse` can return. */
@@ -27,8 +27,7 @@ export type Read<T> = (value: unknown) => T;
  * @throws WireError if it is not JSON
  */
 export function parseJson(sent: string | Uint8Array): Json {
-  const source =
-    typeof sent === 'string' ? sent : Buffer.from(sent.buffer, sent.byteOffset, sent.length);
+  const source = typeof sent === 'string' ? sent : asBuffer(sent);
   try {
     return JSON.parse(source.toString());
   } catch {

@@ -1,4 +1,5 @@
 /** The binary encoding of numbers and texts in messages between peers. */
+import { asBuffer } from '../../../base/as-buffer.ts';
 import { WireError } from '../../../base/errors.ts';
 
 /** The bytes that a writer allocates at first. Its buffer doubles when it is full. */
@@ -135,7 +136,7 @@ export class Reader {
   #at = 0;
 
   constructor(bytes: Uint8Array) {
-    this.#bytes = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.#bytes = asBuffer(bytes);
   }
 
   /** The number of unread bytes. */

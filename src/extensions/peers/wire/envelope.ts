@@ -1,4 +1,5 @@
 /** The encrypted envelope around each message between peers. */
+import { asBuffer } from '../../../base/as-buffer.ts';
 import type { Clock } from '../../../base/clock.ts';
 import { WireError } from '../../../base/errors.ts';
 import type { PeerRejection } from '../../../base/vocabulary/telemetry.ts';
@@ -29,7 +30,7 @@ const KINDS: readonly EnvelopeKind[] = ['message', 'request', 'response', 'hello
 /** An encrypted message. */
 export interface Sealed {
   readonly bytes: Buffer;
-  /** Its authentication tag. A response is bound to the tag of its request. */
+  /** The authentication tag of a request, to which its response is bound. Otherwise it is empty. */
   readonly tag: string;
 }
 
@@ -43,6 +44,7 @@ export interface Opened {
   /** When it was sent, by the sender's clock. */
   readonly time: number;
   readonly payload: Uint8Array;
+  /** See {@link Sealed.tag}. */
   readonly tag: string;
 }
 
@@ -166,9 +168,9 @@ export class Envelope {
     head.number(this.#clock.now());
 
     const flags = KINDS.indexOf(kind) | (isAddressed ? ADDRESSED : 0);
-    const header = [MAGIC | VERSION, flags, subject] as const;
-    const bytes = this.#cipher.encrypt(header, [head.view(), payload], context);
-    return { bytes, tag: tagOf(bytes) };
+    const header = ((MAGIC | VERSION) << 16) | (flags << 8) | subject;
+    const bytes = this.#cipher.encrypt(header, head.view(), payload, context);
+    return { bytes, tag: kind === 'request' ? tagOf(bytes) : '' };
   }
 
   #open(data: Uint8Array, requestTag: string | undefined): Opened | Rejected {
@@ -178,7 +180,7 @@ export class Envelope {
     if (first !== (MAGIC | VERSION)) return rejected('version');
     if (data.length < MIN_BYTES) return rejected('malformed');
 
-    const bytes = Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+    const bytes = asBuffer(data);
     const flags = bytes.readUInt8(FLAGS_AT);
     const kind = KINDS[flags & KIND_MASK];
     const isAddressed = (flags & ADDRESSED) !== 0;
@@ -210,7 +212,7 @@ export class Envelope {
         isAddressed,
         time,
         payload: reader.rest(),
-        tag: tagOf(bytes),
+        tag: kind === 'request' ? tagOf(bytes) : '',
       };
     } catch (error) {
       if (error instanceof WireError) return rejected('malformed');

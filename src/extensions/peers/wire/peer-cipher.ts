@@ -49,6 +49,8 @@ const KEY_PURPOSE = 'sluice peers, wire 2: AES-256-GCM';
 const MESSAGES_PER_KEY = 2 ** (8 * COUNTER_BYTES);
 /** The keys of 4,096 peers stay cached. An evicted key only has to be derived again. */
 const MAX_CACHED_KEYS = 8_192;
+/** This many bytes of a salt fit into a number, which is faster to look up than a string. */
+const KEY_ID_BYTES = 6;
 
 /** A key with its count of nonces. The two only ever come into being together. */
 interface SendingKey {
@@ -57,14 +59,22 @@ interface SendingKey {
   usedNonces: number;
 }
 
-/** The keys of one sender and receiver. To change the secrets, create another cipher. */
+/**
+ * The keys of one sender and receiver. To change the secrets, create another cipher.
+ *
+ * A decision with leaders takes about two messages, and each call into Node.js costs more than the
+ * encryption of a short message. The few bytes around the ciphertext are therefore copied by loops,
+ * into buffers that are reused.
+ */
 export class PeerCipher {
   readonly #secrets: readonly string[];
   readonly #messagesPerKey: number;
   #sending: SendingKey;
-  /** The keys that have decrypted a message, by their salt. Forged messages add none. */
-  readonly #receiving = new BoundedCache<string, KeyObject>(MAX_CACHED_KEYS);
+  /** The keys that have decrypted a message, by the start of their salt. Forgeries add none. */
+  readonly #receiving = new BoundedCache<number, KeyObject>(MAX_CACHED_KEYS);
   readonly #nonce = Buffer.alloc(NONCE_BYTES);
+  /** A buffer for the additional data, for each length of a context so far. */
+  readonly #additionalData: Buffer[] = [];
 
   /**
    * @param secrets the first encrypts, and all decrypt
@@ -78,33 +88,26 @@ export class PeerCipher {
   }
 
   /**
-   * Returns a message with the header, whose plaintext consists of `parts`.
+   * Returns a message whose plaintext is `head` followed by `payload`.
    *
+   * @param header its three bytes as a big-endian number
    * @param context one-byte characters, which the receiver must pass to {@link decrypt}
    */
-  encrypt(
-    header: readonly [number, number, number],
-    parts: readonly Uint8Array[],
-    context: string,
-  ): Buffer {
+  encrypt(header: number, head: Uint8Array, payload: Uint8Array, context: string): Buffer {
     if (this.#sending.usedNonces >= this.#messagesPerKey) this.#sending = this.#newSendingKey();
     const sending = this.#sending;
 
-    const tagAt = parts.reduce((end, part) => end + part.length, CIPHERTEXT_AT);
+    const payloadAt = CIPHERTEXT_AT + head.length;
+    const tagAt = payloadAt + payload.length;
     const message = Buffer.allocUnsafe(tagAt + TAG_BYTES);
-    message.set(header);
+    message.writeUIntBE(header, 0, HEADER_BYTES);
     message.set(sending.salt, HEADER_BYTES);
     message.writeUIntBE(sending.usedNonces++, COUNTER_AT, COUNTER_BYTES);
-
-    // Each call of a cipher costs more than a copy, so the parts are joined first.
-    let at = CIPHERTEXT_AT;
-    for (const part of parts) {
-      message.set(part, at);
-      at += part.length;
-    }
+    message.set(head, CIPHERTEXT_AT);
+    message.set(payload, payloadAt);
 
     const cipher = createCipheriv(ALGORITHM, sending.key, this.#nonceOf(message), GCM_OPTIONS);
-    cipher.setAAD(additionalDataOf(message, context));
+    cipher.setAAD(this.#additionalDataOf(message, context));
     message.set(cipher.update(message.subarray(CIPHERTEXT_AT, tagAt)), CIPHERTEXT_AT);
     cipher.final();
     message.set(cipher.getAuthTag(), tagAt);
@@ -117,16 +120,18 @@ export class PeerCipher {
    * @param message at least {@link CIPHER_BYTES} long
    */
   decrypt(message: Buffer, context: string): Buffer | undefined {
-    const salt = message.toString('latin1', HEADER_BYTES, COUNTER_AT);
-    const cached = this.#receiving.get(salt);
-    if (cached !== undefined) return this.#decryptWith(cached, message, context);
+    // Two salts can start alike, so a failure of the cached key is not final.
+    const keyId = message.readUIntBE(HEADER_BYTES, KEY_ID_BYTES);
+    const cached = this.#receiving.get(keyId);
+    const opened = cached && this.#decryptWith(cached, message, context);
+    if (opened !== undefined) return opened;
 
     for (const secret of this.#secrets) {
       const key = deriveKey(secret, message.subarray(HEADER_BYTES, COUNTER_AT));
       const plaintext = this.#decryptWith(key, message, context);
       if (plaintext === undefined) continue;
 
-      this.#receiving.set(salt, key);
+      this.#receiving.set(keyId, key);
       return plaintext;
     }
     return undefined;
@@ -135,7 +140,7 @@ export class PeerCipher {
   #decryptWith(key: KeyObject, message: Buffer, context: string): Buffer | undefined {
     const tagAt = message.length - TAG_BYTES;
     const decipher = createDecipheriv(ALGORITHM, key, this.#nonceOf(message), GCM_OPTIONS);
-    decipher.setAAD(additionalDataOf(message, context));
+    decipher.setAAD(this.#additionalDataOf(message, context));
     decipher.setAuthTag(message.subarray(tagAt));
     const plaintext = decipher.update(message.subarray(CIPHERTEXT_AT, tagAt));
     try {
@@ -161,6 +166,16 @@ export class PeerCipher {
     this.#nonce.writeUIntBE(counter, NONCE_BYTES - COUNTER_BYTES, COUNTER_BYTES);
     return this.#nonce;
   }
+
+  /** The result is only valid until the next call. */
+  #additionalDataOf(message: Buffer, context: string): Buffer {
+    const data =
+      this.#additionalData[context.length] ?? Buffer.alloc(CIPHERTEXT_AT + context.length);
+    this.#additionalData[context.length] = data;
+    for (let i = 0; i < CIPHERTEXT_AT; i++) data[i] = message.readUInt8(i);
+    for (let i = 0; i < context.length; i++) data[CIPHERTEXT_AT + i] = context.charCodeAt(i);
+    return data;
+  }
 }
 
 /** Returns the tag of a message as one-byte characters. It identifies the message. */
@@ -170,11 +185,4 @@ export function tagOf(message: Buffer): string {
 
 function deriveKey(secret: string, salt: Uint8Array): KeyObject {
   return createSecretKey(Buffer.from(hkdfSync('sha256', secret, salt, KEY_PURPOSE, KEY_BYTES)));
-}
-
-function additionalDataOf(message: Buffer, context: string): Buffer {
-  const data = Buffer.allocUnsafe(CIPHERTEXT_AT + context.length);
-  message.copy(data, 0, 0, CIPHERTEXT_AT);
-  data.write(context, CIPHERTEXT_AT, 'latin1');
-  return data;
 }

@@ -4,12 +4,13 @@ import { it } from 'node:test';
 import { PeerCipher } from '../../../../src/extensions/peers/wire/peer-cipher.ts';
 
 const SECRETS = ['correct horse battery staple'];
-const HEADER = [1, 2, 3] as const;
+const HEADER = 0x010203;
+const NO_HEAD = new Uint8Array();
 
 it('a sender draws a new salt when its nonces are used up, and its messages still open', () => {
   const sender = new PeerCipher(SECRETS, 2);
   const texts = ['a', 'b', 'c', 'd', 'e'];
-  const messages = texts.map((text) => sender.encrypt(HEADER, [Buffer.from(text)], ''));
+  const messages = texts.map((text) => sender.encrypt(HEADER, NO_HEAD, Buffer.from(text), ''));
 
   const salts = messages.map((message) => message.toString('hex', 3, 19));
   assert.deepEqual(
@@ -23,7 +24,7 @@ it('a sender draws a new salt when its nonces are used up, and its messages stil
 });
 
 it('a damaged first message does not bind its salt to a wrong secret', () => {
-  const message = new PeerCipher(SECRETS).encrypt(HEADER, [Buffer.from('a')], 'context');
+  const message = new PeerCipher(SECRETS).encrypt(HEADER, NO_HEAD, Buffer.from('a'), 'context');
   const receiver = new PeerCipher(['another secret', ...SECRETS, 'a third secret']);
 
   assert.equal(receiver.decrypt(message, 'another context'), undefined);
