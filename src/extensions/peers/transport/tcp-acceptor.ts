@@ -6,6 +6,7 @@
 import type { Socket } from 'node:net';
 import type { Clock } from '../../../base/clock.ts';
 import type { PeerRejection, Telemetry } from '../../../base/vocabulary/telemetry.ts';
+import { readDirectly } from '../../../http/connections/direct-reads.ts';
 import { ownCopy } from '../../../http/read-buffer.ts';
 import {
   ACKNOWLEDGED,
@@ -84,7 +85,7 @@ export class AcceptedConnection {
         this.#frameSince = undefined;
       },
     });
-    socket.on('data', (chunk: Buffer) => this.#read(chunk));
+    readDirectly(socket, (chunk) => this.#read(chunk));
     // Every error is followed by `close`.
     socket.on('error', () => {});
     socket.on('close', () => this.close());

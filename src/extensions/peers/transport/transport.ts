@@ -90,6 +90,9 @@ export interface TransportHandler {
   refused(address: string, mismatch: Mismatch): void;
   /** Receives a message, whose bytes are only valid during the call. */
   message(bytes: Uint8Array): void;
-  /** Returns the response, or `undefined` to make the request fail. */
+  /**
+   * Returns the response, or `undefined` to make the request fail. The bytes of the request are
+   * only valid during the call.
+   */
   request(bytes: Uint8Array): Uint8Array | undefined;
 }
