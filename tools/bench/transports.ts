@@ -3,7 +3,7 @@
  * loss of 0.5, 5 and 20 %. Needs root, `ip` and `nft`, and uses a separate network namespace. Run:
  * `npm run bench -- transports`.
  *
- * Two peers in one process send 400 bytes every 10 ms, with real sockets and signatures. If UDP
+ * Two peers in one process send 400 bytes every 10 ms, with real sockets and encryption. If UDP
  * loses a packet, its counters arrive with the next message, one interval later. TCP retransmits
  * it, which delays all later messages.
  */

@@ -228,8 +228,8 @@ export interface PeersOptions {
   readonly advertise?: string;
   /**
    * A secret of at least 16 characters, which must be the same in all processes. Required unless
-   * `listen` is a loopback address. With a list, a process signs with the first secret and accepts
-   * any secret in the list.
+   * `listen` is a loopback address. With a list, a process encrypts with the first secret and
+   * accepts any secret in the list.
    */
   readonly secret?: string | readonly string[];
   readonly timeout?: Duration;
