@@ -12,6 +12,7 @@ import type { Problem } from '../http/problems/problem-error.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
 import { checkNotForwarded, mayBeRebinding } from './access.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import { isNavigation, sendLoginPage } from './login-page.ts';
 import { sendProblem } from './problems.ts';
 
 /**
@@ -88,10 +89,8 @@ function admit(
   const access = accessOf(request);
   const rules = deps.access();
   const found = authenticate(request, rules);
-  if (typeof found === 'object' && access !== 'public') {
-    if (found.status === 401) reply.header('www-authenticate', challenge(access));
-    return sendProblem(reply, found);
-  }
+  if (typeof found === 'object' && access !== 'public') return refuse(request, reply, found);
+
   const crossSite = checkSite(request);
   if (crossSite !== undefined) return sendProblem(reply, crossSite);
 
@@ -101,8 +100,24 @@ function admit(
   } else {
     request.may = found === undefined ? ['all'] : [];
   }
-  if (access !== 'public' && !request.is404) requireScope(request, scopesOf(config), deps.logger);
-  return undefined;
+  if (access === 'public' || request.is404) return undefined;
+
+  const lack = checkScope(request, scopesOf(config), deps.logger);
+  if (lack === undefined) return undefined;
+  // After a 403, a browser would keep sending this token, and never ask for another one.
+  if (isUserOfPage(request)) return refuse(request, reply, { ...lack, status: 401 });
+  throw new ProblemError(lack);
+}
+
+/** Responds to a request that has failed authentication. */
+function refuse(request: FastifyRequest, reply: FastifyReply, problem: Problem): FastifyReply {
+  if (problem.status === 401) reply.header('www-authenticate', challenge(request));
+  return isUserOfPage(request) ? sendLoginPage(reply, problem) : sendProblem(reply, problem);
+}
+
+/** Returns whether a person will read the response in a browser, and can log in there. */
+function isUserOfPage(request: FastifyRequest): boolean {
+  return accessOf(request) === 'page' && isNavigation(request);
 }
 
 function accessOf({ routeOptions: { config }, raw }: FastifyRequest): Access | undefined {
@@ -147,7 +162,18 @@ export function requireScope(
   logger: Logger,
   because?: string,
 ): void {
-  if (hasScope(request, scopes)) return;
+  const lack = checkScope(request, scopes, logger, because);
+  if (lack !== undefined) throw new ProblemError(lack);
+}
+
+/** Logs and returns the problem of a request whose token lacks all of the scopes. */
+function checkScope(
+  request: ScopedRequest,
+  scopes: readonly AdminScope[],
+  logger: Logger,
+  because?: string,
+): Problem | undefined {
+  if (hasScope(request, scopes)) return undefined;
 
   const { by, method, routeOptions } = request;
   const missing = scopes.map((scope) => `"${scope}"`).join(' or ');
@@ -158,7 +184,7 @@ export function requireScope(
     { by, method, route: routeOptions.url, cause: detail, hint },
     'admin request refused',
   );
-  throw new ProblemError({ status: 403, detail, hint });
+  return { status: 403, detail, hint };
 }
 
 /**
@@ -170,11 +196,20 @@ function authenticate(request: FastifyRequest, rules: AccessRules): string | Pro
     if (forwarded !== undefined) return forwarded;
   }
   const token = credentials(request, accessOf(request) === 'page');
-  return checkAccess(rules, request.headers.host, token, 'Authorization: Bearer TOKEN');
+  const place = isUserOfPage(request)
+    ? 'the password when the browser asks you to log in, with any user name'
+    : 'Authorization: Bearer TOKEN';
+  return checkAccess(rules, request.headers.host, token, place);
 }
 
-function challenge(access: Access | undefined): string {
-  return access === 'page' ? 'Basic realm="sluice", charset="UTF-8"' : 'Bearer realm="sluice"';
+/**
+ * A browser answers `Basic` with its login dialog, and holds the request until that is closed. The
+ * dashboard's script marks its requests, because it must see the 401 to report a changed token.
+ */
+function challenge(request: FastifyRequest): string {
+  const mayAskUser =
+    accessOf(request) === 'page' && request.headers['x-requested-with'] !== 'fetch';
+  return mayAskUser ? 'Basic realm="sluice", charset="UTF-8"' : 'Bearer realm="sluice"';
 }
 
 /** Returns the bearer token, or the password of basic authentication if that is accepted. */
