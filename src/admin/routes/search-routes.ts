@@ -16,7 +16,8 @@ const Search = Type.Object(
     text: Type.String({
       description:
         'A label or a part of it, the name of a team, a plain key, a hash, an IP address, ' +
-        '`source=value`, or the parts of a key with commas between them.',
+        '`source=value`, or the parts of a key with commas between them. If nothing else ' +
+        'matches, a shortened hash lists the top keys and records that have it, but selects none.',
       maxLength: 8192,
     }),
     limit: Type.Optional(LimitName),

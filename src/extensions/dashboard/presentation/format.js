@@ -90,6 +90,16 @@ export function isBudget(rate) {
 }
 
 /**
+ * @param {readonly string[]} rates
+ * @param {number} [burst] the size of a token bucket, in the units of its rate
+ * @returns {string} 10/1s and 500/1h, or 5/1h (burst 20)
+ */
+export function ratesText(rates, burst) {
+  const format = rates.some(isBudget) ? money : count;
+  return rates.join(' and ') + (burst === undefined ? '' : ` (burst ${format(burst)})`);
+}
+
+/**
  * @param {number} part
  * @returns {string} 0%, <0.1%, 0.4%, 12%, >99.9%
  */
@@ -160,14 +170,25 @@ export function ago(iso, now) {
 }
 
 /**
+ * Returns the time of day in UTC. The messages of the admin API and the commands also use UTC, so
+ * that all times can be compared.
+ * @param {number} ms since 1970
+ * @param {'short' | 'medium'} timeStyle 14:05 or 14:05:30
+ */
+export function clockText(ms, timeStyle) {
+  return new Date(ms).toISOString().slice(11, timeStyle === 'short' ? 16 : 19);
+}
+
+/**
  * @param {string} iso
  * @param {string} now
- * @returns {string} 14:05, and the weekday if that is more than a day ago
+ * @returns {string} 14:05 UTC, and the date if that is more than a day ago
  */
 export function timeOf(iso, now) {
-  const isOld = Date.parse(now) - Date.parse(iso) > 86_400_000;
-  const weekday = isOld ? 'short' : undefined;
-  return new Date(iso).toLocaleTimeString('en-GB', { weekday, hour: '2-digit', minute: '2-digit' });
+  const ms = Date.parse(iso);
+  const isOld = Date.parse(now) - ms > 86_400_000;
+  const date = isOld ? `${new Date(ms).toISOString().slice(0, 10)} ` : '';
+  return `${date}${clockText(ms, 'short')} UTC`;
 }
 
 /**
@@ -219,6 +240,19 @@ export function withLiteralStars(id) {
 }
 
 /**
+ * Writes the paths in a key as they appear in a URL. The notation of keys encodes `%`, `,` and `=`,
+ * so the path `/a%20b` has the key `/a%2520b`.
+ * @param {string} key
+ */
+export function withPlainPaths(key) {
+  const parts = key.split(',').map((part) => {
+    const isPath = part.startsWith('/') || part.startsWith('path=/');
+    return isPath ? part.replaceAll(/%(?:25|2C|3D)/g, decodeURIComponent) : part;
+  });
+  return parts.join();
+}
+
+/**
  * Returns the label of a client, or else its team and its key. A team alone could be mistaken for
  * all of its members.
  * @param {ClientNames} client
@@ -234,7 +268,7 @@ export function clientName(client) {
  * the value, so a hash has no source, and a claim whose name is a URL keeps only the last segment.
  * @param {ClientNames} client
  */
-function shortKey({ key, name = key }) {
+function shortKey({ key, name = withPlainPaths(key) }) {
   return name
     .replace(/^ip=/, '')
     .replaceAll(/(?:[^,=]+=)?sha256=([\w-]{8})[\w-]+/g, '$1…')

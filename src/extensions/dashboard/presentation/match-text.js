@@ -61,6 +61,17 @@ export function rotationText({ rotation, oldKeys }) {
 }
 
 /**
+ * Says that a client is blocked, if it is.
+ * @param {Match} match
+ */
+export function blockedText(match) {
+  if (!match.blocked) return undefined;
+
+  const subject = isBlockedWithTeam(match) ? 'The team of this client' : 'This client';
+  return `${subject} is blocked on all routes.`;
+}
+
+/**
  * Returns whether a key is blocked because its team is.
  * @param {Match} match
  */

@@ -8,11 +8,11 @@ import { count, timeOf } from './format.js';
 export const SIGNS = { good: '✓', info: '●', warn: '!', bad: '⚠' };
 
 /**
- * Shows the start of a problem in the reader's time zone, which the instance does not know.
+ * Shortens the timestamp at which a problem began to a time of day.
  * @param {readonly string[]} details in which a timestamp may follow the word "since"
  * @param {string} at the time of the snapshot
  */
-export function withLocalTimes(details, at) {
+export function withShortTimes(details, at) {
   const timestamp = /(?<=[Ss]ince )\d{4}-\d\d-\d\dT[\d:.]{8,12}Z/;
   return details.map((line) => line.replace(timestamp, (since) => timeOf(since, at)));
 }

@@ -40,7 +40,7 @@ function shortHash(key: string): string {
 async function showsRows(page: Page, selector: string, expected: string[]): Promise<void> {
   await eventually(`the rows of ${selector}`, async () => {
     const texts = await page.locator(`${selector} > *`).allInnerTexts();
-    const rows = texts.map((text) => text.replaceAll(/\s+/g, ' ').replace(/\d\d:\d\d/, 'TIME'));
+    const rows = texts.map((text) => text.replaceAll(/\s+/g, ' ').replace(/\d\d:\d\d UTC/, 'TIME'));
     assert.deepEqual(
       rows.map((row) => row.trim()),
       expected,

@@ -148,7 +148,11 @@ describe('the overview of the dashboard', () => {
     for (let i = 0; i < 10; i++) await request({ port: gateway.port });
     for (let i = 0; i < 6; i++) await request({ port: gateway.port, path: '/login' });
 
-    await shows(page, '#throttled', /^127\.0\.0\.1 5 requests login · throttling began at \S+$/);
+    await shows(
+      page,
+      '#throttled',
+      /^127\.0\.0\.1 5 requests login · throttling began at \S+ UTC$/,
+    );
     await shows(page, '#shadow-clients', /^127\.0\.0\.1 at least 8 requests would be throttled/);
     await shows(page, '#shadow-note', /^Not listed: clients that copy-11, copy-12 would throttle/);
     await shows(page, '#problems', /^● Throttling 31% .* 80% of its requests \(the highest .* 13 /);
@@ -283,7 +287,7 @@ describe('the overview of the dashboard', () => {
     assert.ok(longer.y + longer.height <= 900, 'throttled clients are on the first screen');
 
     await page.hover('#requests .u-over');
-    await shows(page, '#requests .pointed', /^\d\d:\d\d:\d\d$/);
+    await shows(page, '#requests .pointed', /^\d\d:\d\d:\d\d UTC$/);
 
     await page.uncheck('#fleet');
     await shows(page, '#requests-scope', /^on this instance$/);

@@ -41,7 +41,11 @@ describe('scopes on the dashboard', () => {
     await request({ port: app.port, headers: { 'x-api-key': 'ada' } });
 
     const headers = { authorization: `Bearer ${OWNER}`, 'content-type': 'application/json' };
-    for (const record of ['blocked/192.0.2.7', 'blocked/11.0.0.0%2F8', 'exempt/192.0.2.8']) {
+    for (const record of [
+      'blocked/192.0.2.7',
+      'blocked/11.0.0.0%2F8?confirmed=true',
+      'exempt/192.0.2.8',
+    ]) {
       const path = `/v1/${record}`;
       await request({ port: app.adminPort, method: 'PUT', path, headers, body: '{}' });
     }

@@ -3,6 +3,14 @@
 /** An instance that hangs counts as unreachable. */
 const TIMEOUT_MS = 10_000;
 
+/** The status of a response to a token that is missing or wrong. */
+export const UNAUTHORIZED = 401;
+/** Replaces the advice of the admin API, which is meant for scripts. */
+const LOGGED_OUT = { detail: 'the login is no longer valid', hint: 'reload the page to log in' };
+
+/** The instance has not answered, or its answer broke off. */
+export class NoResponse extends Error {}
+
 /** An error response of the admin API. */
 export class ApiError extends Error {
   /**
@@ -23,7 +31,10 @@ export class ApiError extends Error {
  * @returns {Promise<unknown>}
  */
 export async function callApi(path, body, method = body === undefined ? 'GET' : 'POST') {
-  const json = { headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) };
+  // With this header, a wrong token gets a 401 that does not open the browser's login dialog. The
+  // request would wait for that dialog until its timeout, which looks like an outage.
+  const headers = new Headers({ 'x-requested-with': 'fetch' });
+  if (body !== undefined) headers.set('content-type', 'application/json');
   const signal = AbortSignal.timeout(TIMEOUT_MS);
   let response;
   let result;
@@ -32,14 +43,23 @@ export async function callApi(path, body, method = body === undefined ? 'GET' : 
     response = await fetch(location.origin + location.pathname + path.slice(1), {
       method,
       signal,
-      ...(body === undefined ? {} : json),
+      headers,
+      body: body === undefined ? null : JSON.stringify(body),
     });
     result = await readJson(response);
   } catch {
-    throw new Error('the instance is unreachable');
+    throw new NoResponse('the instance is unreachable');
   }
   if (response.ok) return result;
-  throw new ApiError(response.status, result);
+  throw new ApiError(response.status, response.status === UNAUTHORIZED ? LOGGED_OUT : result);
+}
+
+/**
+ * Returns the message of anything that was thrown.
+ * @param {unknown} reason
+ */
+export function messageOf(reason) {
+  return reason instanceof Error ? reason.message : String(reason);
 }
 
 /**

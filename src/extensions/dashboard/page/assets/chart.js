@@ -1,6 +1,6 @@
 /** A chart of the recent past, drawn by uPlot, with the numbers under the pointer above it. */
 import { el, setText } from './dom.js';
-import { percent } from './format.js';
+import { clockText, percent } from './format.js';
 import uPlot from './uplot.js';
 
 /**
@@ -132,7 +132,7 @@ export class TimeChart {
     const step = this.#plot.cursor.idx ?? -1;
     const time = this.#plot.data[0]?.[step];
     const means = time === undefined ? this.#lastMinute : undefined;
-    setText(this.#period, time === undefined ? '' : clockText(time, 'medium'));
+    setText(this.#period, time === undefined ? '' : `${clockText(time * 1_000, 'medium')} UTC`);
 
     const values = means ?? this.#values.map((series) => series.at(step) ?? null);
     const total = values.filter((value) => value !== null).reduce((sum, value) => sum + value, 0);
@@ -179,7 +179,7 @@ function plotOptions({ shape, series, format, minTop }) {
         gap: 9,
         space: 70,
         incrs: TICK_SECONDS,
-        values: (_plot, ticks) => ticks.map((time) => clockText(time, 'short')),
+        values: (_plot, ticks) => ticks.map((time) => clockText(time * 1_000, 'short')),
       },
       {
         ...axis,
@@ -253,14 +253,6 @@ function figureOf({ label, color, showsShare = false }) {
   const share = el('span', { class: 'quiet' });
   const element = el('li', {}, el('span', { class: `legend ${color}` }, label), number, share);
   return { label, showsShare, number, share, element };
-}
-
-/**
- * @param {number} seconds since 1970
- * @param {'short' | 'medium'} timeStyle 14:05 or 14:05:30
- */
-function clockText(seconds, timeStyle) {
-  return new Date(seconds * 1_000).toLocaleTimeString('en-GB', { timeStyle });
 }
 
 /**

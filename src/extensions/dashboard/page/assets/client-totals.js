@@ -19,7 +19,7 @@ export function groupByClient(entries) {
  * @param {Limit} limit
  * @param {string} key
  */
-function identityOf({ key: parts }, key) {
+export function identityOf({ key: parts }, key) {
   const identities = key.split(',').map((text, i) => {
     const [firstSource] = parts[i]?.split('|') ?? [];
     const isHashOrHasSource = text.includes('=');

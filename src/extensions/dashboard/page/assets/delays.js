@@ -25,7 +25,11 @@ class Wait {
 
 /** The line below the chart of requests. It names the longest wait, if any. */
 export class Delays {
-  #wait = new Rows(byId('delays'), () => new Wait());
+  #wait = new Rows(
+    byId('delays'),
+    () => new Wait(),
+    ({ name }) => name,
+  );
 
   /** @param {Snapshot} snapshot */
   show(snapshot) {

@@ -1,7 +1,5 @@
 /** Creates elements from text only, so that text from clients cannot become markup. */
 
-const HOUR_MS = 3_600_000;
-
 /** Matches a port, together with its host if that is an IPv4 address. */
 const WITH_PORT = /((?:\b\d{1,3}(?:\.\d{1,3}){3})?:\d+\b)/;
 
@@ -80,40 +78,96 @@ export function rebuild(parent, from, build) {
 const built = new WeakMap();
 
 /**
- * One element for each item. They are reused in their order, so that the focus and selections stay.
+ * @template Item
+ * @typedef {{ readonly element: HTMLElement, show(item: Item): void }} Row
+ */
+
+/**
+ * One element for each item. An element stays with its item when the order changes, so the focus
+ * never passes to another client.
  * @template Item
  */
 export class Rows {
   #parent;
   #create;
-  /** @type {{ readonly element: HTMLElement, show(item: Item): void }[]} */
-  #rows = [];
+  #keyOf;
+  /** @type {Map<string, Row<Item>>} */
+  #rows = new Map();
 
   /**
-   * @param {HTMLElement} parent
-   * @param {() => { readonly element: HTMLElement, show(item: Item): void }} create
+   * @param {HTMLElement} parent the rows follow its other children
+   * @param {() => Row<Item>} create
+   * @param {(item: Item) => string} keyOf identifies an item from one snapshot to the next
    */
-  constructor(parent, create) {
+  constructor(parent, create, keyOf) {
     this.#parent = parent;
     this.#create = create;
+    this.#keyOf = keyOf;
   }
 
   /** @param {readonly Item[]} items */
   show(items) {
-    while (this.#rows.length > items.length) this.#rows.pop()?.element.remove();
-    for (const [i, item] of items.entries()) {
-      const row = this.#rows[i] ?? this.#create();
-      if (row !== this.#rows[i]) this.#parent.append(row.element);
-      this.#rows[i] = row;
+    const previous = this.#rows;
+    this.#rows = new Map();
+    for (const item of items) {
+      let key = this.#keyOf(item);
+      // Two problems can have the same title, and a file can list a client twice.
+      while (this.#rows.has(key)) key += '\n';
+
+      const row = previous.get(key) ?? this.#create();
+      previous.delete(key);
+      this.#rows.set(key, row);
       row.show(item);
+    }
+
+    for (const { element } of previous.values()) {
+      if (hasFocus(element)) focusSectionOf(element);
+      element.remove();
+    }
+    this.#arrange([...this.#rows.values()].map(({ element }) => element));
+  }
+
+  /**
+   * Moving an element takes the focus from it, so the other rows move around the focused row.
+   * @param {readonly HTMLElement[]} elements in their new order
+   */
+  #arrange(elements) {
+    const fixed =
+      elements.find(hasFocus) ?? elements.find((each) => each.parentNode) ?? elements[0];
+    if (fixed === undefined) return;
+    if (fixed.parentNode === null) this.#parent.append(fixed);
+
+    const position = elements.indexOf(fixed);
+    let next = fixed;
+    for (const element of elements.slice(0, position).reverse()) {
+      if (element.nextSibling !== next) next.before(element);
+      next = element;
+    }
+    let last = fixed;
+    for (const element of elements.slice(position + 1)) {
+      if (last.nextSibling !== element) last.after(element);
+      last = element;
     }
   }
 }
 
 /**
- * @param {string} hours the choice in a form; empty for no end
- * @returns {string | undefined} the value of `expires` for a record
+ * Returns whether an element or one of its descendants has the focus.
+ * @param {Element} element
  */
-export function expiryAfter(hours) {
-  return hours === '' ? undefined : new Date(Date.now() + Number(hours) * HOUR_MS).toISOString();
+export function hasFocus(element) {
+  return element.contains(document.activeElement);
+}
+
+/**
+ * Keeps the focus near an element that is about to disappear. The next row must not get the focus,
+ * because a second press of Enter would then change another client.
+ * @param {HTMLElement} element
+ */
+function focusSectionOf(element) {
+  const section = element.closest('section');
+  if (section === null) return;
+
+  section.tabIndex = -1;
+  section.focus({ preventScroll: true });
 }

@@ -1,7 +1,18 @@
 /** Shows the response of `POST /v1/explain`, and the remaining quota of each key. */
-import { callApi } from './api.js';
+import { callApi, messageOf } from './api.js';
+import { addView } from './changes.js';
 import { byId, el, setText } from './dom.js';
-import { count, isBudget, money, plural, secondsText, span, untilText } from './format.js';
+import {
+  count,
+  isBudget,
+  money,
+  plural,
+  secondsText,
+  span,
+  untilText,
+  withPlainPaths,
+} from './format.js';
+import { serverTimeAfter } from './server-clock.js';
 
 /**
  * @typedef {object} ExplainedLimit
@@ -41,8 +52,8 @@ import { count, isBudget, money, plural, secondsText, span, untilText } from './
  * @property {readonly ExplainedLimit[]} limits
  */
 /**
- * @typedef {{ readonly policy: string, readonly limit: number, readonly remaining: number,
- *   readonly resetMs: number }} QuotaCounter
+ * @typedef {{ readonly policy: string, readonly limit: number, readonly capacity?: number,
+ *   readonly remaining: number, readonly resetMs: number }} QuotaCounter
  */
 /**
  * The counter of a key whose plan only a request can reveal.
@@ -58,6 +69,12 @@ import { count, isBudget, money, plural, secondsText, span, untilText } from './
 const error = byId('x-error');
 const result = byId('explained');
 
+/**
+ * The request whose explanation is shown or awaited. The form may have been edited since.
+ * @type {ReturnType<typeof question> | undefined}
+ */
+let asked;
+
 /** Connects the form that explains a request. The page calls it once. */
 export function explainBox() {
   const form = byId('explain');
@@ -68,20 +85,40 @@ export function explainBox() {
   form.addEventListener('keydown', (event) => {
     if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) void explain();
   });
+  addView(load);
 }
 
 async function explain() {
   setText(error, '');
   try {
-    const explanation = /** @type {Explanation} */ (await callApi('/v1/explain', question()));
+    asked = question();
+    await load();
+  } catch (reason) {
+    showError(reason);
+  }
+  (result.hidden ? byId('x-url') : result).focus();
+}
+
+async function load() {
+  const request = asked;
+  if (request === undefined) return;
+
+  try {
+    const explanation = /** @type {Explanation} */ (await callApi('/v1/explain', request));
+    if (request !== asked) return;
+
     result.replaceChildren(...shown(explanation));
     result.hidden = false;
-    result.focus();
   } catch (reason) {
-    result.hidden = true;
-    setText(error, reason instanceof Error ? reason.message : String(reason));
-    byId('x-url').focus();
+    if (request === asked) showError(reason);
   }
+}
+
+/** @param {unknown} reason */
+function showError(reason) {
+  asked = undefined;
+  result.hidden = true;
+  setText(error, messageOf(reason));
 }
 
 function question() {
@@ -132,8 +169,14 @@ function shown(explanation) {
     ...(upstream === undefined ? [] : [fact('Upstream', upstream)]),
     ...(response === undefined ? [] : [fact('Response', response)]),
   );
+  if (route === undefined) return [facts];
   if (limits.length === 0) {
-    return [facts, el('p', {}, route === undefined ? '' : 'This route has no limits.')];
+    // A blocked client gets its response before the limits of the route are checked.
+    const text =
+      response === undefined
+        ? 'This route has no limits.'
+        : 'Sluice sends this response without checking a limit.';
+    return [facts, el('p', {}, text)];
   }
 
   const items = limits.map((limit) => el('li', {}, ...limitDetails(limit)));
@@ -166,8 +209,9 @@ function limitDetails(limit) {
  * @param {ExplainedLimit} limit
  */
 function keyLine({ key = '', name, cost, override, otherwise, ban, mode, sharing, onFailure }) {
-  const settings = [];
-  if (name !== undefined && name !== key) settings.push(`shown as: ${name}`);
+  const plainKey = withPlainPaths(key);
+  const settings = plainKey === key ? [] : [`in key notation: ${key}`];
+  if (name !== undefined && name !== plainKey) settings.push(`shown as: ${name}`);
   if (cost !== 1) settings.push(`cost: ${cost ?? 'depends on the response'}`);
   if (override !== undefined) settings.push(`override: ${override}`);
   if (otherwise !== undefined) settings.push(`if denied: ${otherwise}`);
@@ -175,7 +219,7 @@ function keyLine({ key = '', name, cost, override, otherwise, ban, mode, sharing
   if (mode === 'shadow') settings.push('shadow mode');
   settings.push(`sharing: ${sharing}`, `onFailure: ${onFailure}`);
 
-  return el('p', {}, 'Key ', el('code', {}, key), ` · ${settings.join(' · ')}`);
+  return el('p', {}, 'Key ', el('code', {}, plainKey), ` · ${settings.join(' · ')}`);
 }
 
 /**
@@ -228,7 +272,7 @@ export function stateItems({ counters, bannedMs }, mode) {
   if (bannedMs === undefined) return items;
 
   const left = `for another ${span(bannedMs + 999)}`;
-  const end = untilText(new Date(Date.now() + bannedMs).toISOString());
+  const end = untilText(serverTimeAfter(bannedMs));
   const ban = mode === 'shadow' ? `Would be banned ${left}` : `Banned ${left}, ${end}`;
   return [el('li', {}, ban), ...items];
 }
@@ -259,21 +303,21 @@ function usedItem({ used, window, currency }) {
 }
 
 /** @param {QuotaCounter} counter */
-function counterItem({ policy, limit, remaining, resetMs }) {
+function counterItem({ policy, limit, capacity = limit, remaining, resetMs }) {
   const meter = el('meter', {
     min: '0',
-    max: String(limit),
+    max: String(capacity),
     value: String(remaining),
-    low: String(limit * 0.1),
+    low: String(capacity * 0.1),
     'aria-label': `Remaining quota of ${policy}`,
   });
   const format = isBudget(policy) ? money : count;
-  const reset = remaining < limit && resetMs > 0 ? `, full in ${span(resetMs + 999)}` : '';
+  const reset = remaining < capacity && resetMs > 0 ? `, full in ${span(resetMs + 999)}` : '';
   return el(
     'li',
     {},
     meter,
-    `${format(remaining)} of ${format(limit)} left${reset}`,
+    `${format(remaining)} of ${format(capacity)} left${reset}`,
     el('p', { class: 'quiet' }, policy),
   );
 }

@@ -1,6 +1,6 @@
 /** The busiest clients of one limit, and those of all limits together. */
 import { isGlobalKey, KeyButton, openGlobalQuota } from './client.js';
-import { addUp, groupByClient } from './client-totals.js';
+import { addUp, groupByClient, identityOf } from './client-totals.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { count, isBudget, money, planText, withDistinctLabels } from './format.js';
 import { remainderText, totalsText } from './limit-totals.js';
@@ -60,7 +60,11 @@ class KeyRow {
 
 /** The clients in the view of one limit. */
 export class LimitClients {
-  #rows = new Rows(byId('limit-client-rows'), () => new KeyRow());
+  #rows = new Rows(
+    byId('limit-client-rows'),
+    () => new KeyRow(),
+    ({ limit, key }) => `${limit.name} ${key}`,
+  );
   #times = new UpstreamTimes();
   #globalQuota = byId('limit-global');
 
@@ -128,7 +132,11 @@ class LimitOfClient {
 class ClientRow {
   #key = new KeyButton();
   #header = el('th', { scope: 'row' }, this.#key.element);
-  #limits = new Rows(this.#header, () => new LimitOfClient());
+  #limits = new Rows(
+    this.#header,
+    () => new LimitOfClient(),
+    ({ limit }) => limit.name,
+  );
   #requested = el('td');
   #denied = el('td');
   element = el('tr', {}, this.#header, this.#requested, this.#denied);
@@ -147,7 +155,11 @@ class ClientRow {
 
 /** The clients with the most requests. Each client has one row, which lists its limits. */
 export class BusiestClients {
-  #rows = new Rows(byId('busiest-rows'), () => new ClientRow());
+  #rows = new Rows(
+    byId('busiest-rows'),
+    () => new ClientRow(),
+    ({ main }) => (main === undefined ? '' : identityOf(main.limit, main.key)),
+  );
 
   /** @param {Snapshot} snapshot */
   show({ limits }) {

@@ -2,7 +2,7 @@
 import { callApi } from './api.js';
 import { trafficScope } from './coverage.js';
 import { byId, el, Rows, setText } from './dom.js';
-import { amount, count, percent, plural } from './format.js';
+import { amount, count, percent, plural, ratesText } from './format.js';
 import { limitAddress } from './navigation.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
@@ -48,7 +48,11 @@ class Row {
 
 /** The table of limits, with its filter. */
 export class Limits {
-  #rows = new Rows(byId('limit-rows'), () => new Row());
+  #rows = new Rows(
+    byId('limit-rows'),
+    () => new Row(),
+    ({ name }) => name,
+  );
   #filter = /** @type {HTMLInputElement} */ (byId('limit-filter'));
   /** @type {Snapshot | undefined} */
   #snapshot;
@@ -115,9 +119,11 @@ export class Limits {
  * Describes what a limit allows: 100/1m by ip.
  * @param {Limit} limit
  */
-export function ruleOf({ rates, max, key }) {
+export function ruleOf({ rates, burst, max, key }) {
   if (max === undefined && rates.length === 0) return 'deny';
-  return `${max === undefined ? rates.join(' and ') : `${max} in flight`} by ${key.join(' + ')}`;
+
+  const quota = max === undefined ? ratesText(rates, burst) : `${max} in flight`;
+  return `${quota} by ${key.join(' + ')}`;
 }
 
 /**

@@ -2,7 +2,8 @@
  * The entry point of the dashboard, in the browser. It polls `GET /v1/snapshot`, and passes each
  * snapshot to the parts of the page, which draw one section each.
  */
-import { callApi } from './api.js';
+import { ApiError, callApi, UNAUTHORIZED } from './api.js';
+import { startChanges } from './changes.js';
 import { clientDialog } from './client.js';
 import { Clients } from './clients.js';
 import { Crowd } from './crowd.js';
@@ -23,9 +24,10 @@ import { Reload } from './reload.js';
 import { Requests } from './requests.js';
 import { ResponseTimes } from './response-times.js';
 import { searchBox } from './search.js';
+import { setServerTime } from './server-clock.js';
 import { ShadowClients } from './shadow.js';
 import { Shares } from './shares.js';
-import { Status } from './status.js';
+import { connectionText, Status } from './status.js';
 import { Statuses } from './statuses.js';
 import { Store } from './store.js';
 import { Throttled } from './throttled.js';
@@ -70,6 +72,10 @@ let last;
  * @type {string | undefined}
  */
 let lastLimit;
+/** The number of updates that have started, and the number of the latest one that has ended. */
+const updates = { started: 0, ended: 0 };
+/** Whether the instance has refused the token. Only a new login helps, so the polling pauses. */
+let isLoggedOut = false;
 
 async function update() {
   const isOfFleet = fleet.isChosen;
@@ -78,21 +84,31 @@ async function update() {
   const { limit } = currentPlace();
   const query = new URLSearchParams({ fleet: String(isOfFleet && !isHidden) });
   if (limit !== undefined) query.set('limit', limit);
-  let isLost = false;
+  const number = ++updates.started;
+  /** @type {unknown} */
+  let failure;
   try {
     const snapshot = /** @type {Snapshot} */ (await callApi(`/v1/snapshot?${query}`));
     // The user has changed the choice in the meantime, which has started another update.
     if (isOfFleet !== fleet.isChosen) return;
+    // A slow snapshot from before a change must not replace the snapshot from after it.
+    if (number < updates.ended) return;
     // This page may not understand the data of another version.
     if (last !== undefined && last.version !== snapshot.version) location.reload();
+    setServerTime(snapshot.at);
     last = snapshot;
     lastLimit = limit;
-  } catch {
-    isLost = true;
+  } catch (reason) {
+    failure = reason;
   }
+  if (number < updates.ended) return;
+  updates.ended = number;
+  isLoggedOut = failure instanceof ApiError && failure.status === UNAUTHORIZED;
+
+  const isLost = failure !== undefined;
   document.body.classList.toggle('stale', isLost);
-  setText(byId('link'), isLost ? 'no connection, retrying' : 'live');
-  status.show(last, isLost);
+  setText(byId('link'), connectionText(failure));
+  status.show(last, failure);
   if (last === undefined || isLost || isHidden) return;
   setText(byId('version'), last.version);
   document.body.dataset['scopes'] = last.scopes.join(' ');
@@ -107,7 +123,7 @@ function draw() {
 
 async function run() {
   try {
-    await update();
+    if (!isLoggedOut) await update();
   } finally {
     setTimeout(run, document.hidden ? HIDDEN_MS : INTERVAL_MS);
   }
@@ -118,6 +134,7 @@ document.addEventListener('visibilitychange', () => {
 });
 startNavigation(draw);
 startTooltips();
+startChanges(update);
 searchBox();
 explainBox();
 clientDialog();

@@ -1,11 +1,13 @@
 /** The form in the dialog of a client that gives it another rate, by an override of its key. */
 import { callApi } from './api.js';
-import { byId, expiryAfter, setText } from './dom.js';
-import { untilText } from './format.js';
+import { byId, setText } from './dom.js';
+import { ratesText, untilText } from './format.js';
+import { expiryAfter } from './server-clock.js';
 
 /** @typedef {import('../../../../admin/schemas.ts').LimitSummary} Limit */
 /** @typedef {import('../../../../customers/records/record.ts').OverrideRecord} Override */
 /** @typedef {import('../../../../admin/search/search-schema.ts').ClientQuota} Quota */
+/** @typedef {import('./changes.js').Outcome} Outcome */
 
 /** Separates rates. A comma without a space can be part of a number. */
 const BETWEEN_RATES = /,\s+|(?<!\s)\s+and\s+/;
@@ -20,29 +22,47 @@ export class OwnRate {
   /** The path of the override in the admin API. */
   #path = '';
   #isConcurrency = false;
+  #fileHasOverrides = false;
 
   /**
-   * @param {(change: () => Promise<unknown>) => void} apply runs a change, and shows its result
+   * @param {(send: (name: string) => Promise<Outcome>) => void} apply runs a change of the client
+   *   with this name
    * @param {(until?: string) => Promise<Quota>} read asks the instance about the key, and about an
    *   override that ends at this time
    */
   constructor(apply, read) {
     this.#form.addEventListener('submit', (event) => {
       event.preventDefault();
-      apply(async () => {
+      apply(async (name) => {
         const override = this.#override();
-        const { refusal, origin, overridePath } = await read(override.expires);
-        if (refusal === undefined) return callApi(overridePath, override, 'PUT');
+        const fileHasOverrides = this.#fileHasOverrides;
+        const { refusal, origin, overridePath, override: earlier } = await read(override.expires);
+        if (refusal !== undefined) {
+          const hint = origin === 'record' ? ' To replace it, remove it first.' : '';
+          return { error: `Nothing was changed, because ${refusal}.${hint}` };
+        }
 
-        const hint = origin === 'record' ? ' To replace it, remove it first.' : '';
-        throw new Error(`Nothing was changed, because ${refusal}.${hint}`);
+        // Only requests reveal whether the file has an override for the API key behind a hash. An
+        // earlier record may have replaced that override on purpose.
+        const replacesFile = earlier !== undefined && !earlier.unlessInFile;
+        const body = {
+          ...override,
+          ...(fileHasOverrides && !replacesFile && { unlessInFile: true }),
+        };
+        const { warning } = /** @type {Outcome} */ (await callApi(overridePath, body, 'PUT'));
+        return { result: `Saved the override of ${name}.`, warning };
       });
     });
     this.#remove.addEventListener('click', () => {
-      apply(async () => {
-        await callApi(this.#path, undefined, 'DELETE');
-        this.#rate.value = '';
-        this.#rate.focus();
+      apply(async (name) => {
+        const path = this.#path;
+        const { warning } = /** @type {Outcome} */ (await callApi(path, undefined, 'DELETE'));
+        // The user may have opened another key in the meantime.
+        if (path === this.#path) {
+          this.#rate.value = '';
+          this.#rate.focus();
+        }
+        return { result: `Removed the override of ${name}.`, warning };
       });
     });
   }
@@ -51,9 +71,11 @@ export class OwnRate {
    * Empties the form for another key.
    * @param {Limit} limit
    */
-  open({ max, rates, mode }) {
+  open({ max, rates, mode, overrideCount }) {
+    this.#fileHasOverrides = overrideCount > 0;
     this.#isConcurrency = max !== undefined;
 
+    this.#path = '';
     this.#form.reset();
     this.#rate.placeholder = this.#isConcurrency ? String(max) : rates.join(', ');
     setText(byId('rate-label'), this.#isConcurrency ? 'Requests in flight' : 'Rate');
@@ -67,10 +89,12 @@ export class OwnRate {
    * Shows the override, and offers the numbers that apply now unless the user has typed others.
    * @param {Quota} quota
    */
-  show({ counters, override, overridePath }) {
+  show({ counters, origin, override, overridePath }) {
     this.#path = overridePath;
     this.#remove.hidden = override === undefined;
-    setText(this.#state, override === undefined ? '' : overrideText(override));
+    const isUncertain = override?.unlessInFile && origin === 'unknown';
+    const exception = isUncertain ? ', unless the configuration file has an override for it' : '';
+    setText(this.#state, override === undefined ? '' : overrideText(override) + exception);
 
     const current = counters.flatMap(
       ({ policy, limit }) => (this.#isConcurrency ? limit : policy?.split(' ')[0]) ?? [],
@@ -92,8 +116,7 @@ export class OwnRate {
 /** @param {Override} override */
 function overrideText({ rate, burst, max, unlimited, deny, expires }) {
   const settings = [
-    rate && [rate].flat().join(' and '),
-    burst && `burst ${burst}`,
+    ratesText([rate ?? []].flat(), burst).trim(),
     max && `${max} in flight`,
     unlimited && 'unlimited',
     deny && 'denied',

@@ -3,7 +3,7 @@ import { KeyButton } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { listed, plural } from './format.js';
 import { deniedShareOf, isShadow } from './shadow-share.js';
-import { deniedBy, limitText } from './throttled.js';
+import { deniedBy, identityOfDenied, limitText } from './throttled.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 
@@ -31,7 +31,7 @@ class Row {
 /** The card of the clients that limits in shadow mode would throttle. It is hidden if empty. */
 export class ShadowClients {
   #panel = byId('shadow-panel');
-  #rows = new Rows(byId('shadow-clients'), () => new Row());
+  #rows = new Rows(byId('shadow-clients'), () => new Row(), identityOfDenied);
   #note = byId('shadow-note');
 
   /** @param {Snapshot} snapshot */

@@ -1,10 +1,15 @@
 /** What is wrong, who is affected, and what works. Signs and words say it, not colors alone. */
+import { ApiError, UNAUTHORIZED } from './api.js';
 import { openSuspect } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
-import { SIGNS, stableTitle, withLocalTimes } from './problem-text.js';
+import { clockText } from './format.js';
+import { SIGNS, stableTitle, withShortTimes } from './problem-text.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {import('../../status/verdict-schema.ts').Problem} Problem */
+
+/** The statuses with which a proxy in front of the dashboard says that it has no answer. */
+const PROXY_FAILURES = [502, 503, 504];
 
 class BlockButton {
   element = el('button', { type: 'button', class: 'small' });
@@ -23,7 +28,11 @@ class Row {
   #lines = document.createTextNode('');
   #link = el('a');
   #buttons = el('div', { class: 'buttons' });
-  #suspects = new Rows(this.#buttons, () => new BlockButton());
+  #suspects = new Rows(
+    this.#buttons,
+    () => new BlockButton(),
+    ({ client }) => client,
+  );
   #text = el('span', {}, this.#lines, this.#link);
   heading = el('span', { class: 'heading' }, this.#sign, this.#title);
   body = el('div', { class: 'body' }, this.#text, this.#buttons);
@@ -43,44 +52,23 @@ class Row {
   }
 }
 
-/**
- * A problem that is folded to its title until the user opens it. An open problem stays open when it
- * moves to another row.
- */
+/** A problem that is folded to its title until the user opens it. */
 class FoldedRow extends Row {
-  #summary = el('summary', {}, this.heading);
-  #details = el('details', {}, this.#summary, this.body);
-  #opened;
-
-  /** @param {Set<string>} opened the stable titles of open problems, shared by all rows */
-  constructor(opened) {
+  constructor() {
     super();
-    this.#opened = opened;
-    this.element.append(this.#details);
-  }
-
-  /**
-   * @override
-   * @param {Problem} problem
-   */
-  show(problem) {
-    super.show(problem);
-
-    const title = stableTitle(problem);
-    this.#details.open = this.#opened.has(title);
-    this.#summary.onclick = () => {
-      if (this.#details.open) this.#opened.delete(title);
-      else this.#opened.add(title);
-    };
+    this.element.append(el('details', {}, el('summary', {}, this.heading), this.body));
   }
 }
 
 /** The box at the top of the page, which also sets the title and informs screen readers. */
 export class Status {
-  #first = new Rows(byId('problems'), () => new Row());
-  /** @type {Set<string>} */
-  #opened = new Set();
-  #others = new Rows(byId('problems'), () => new FoldedRow(this.#opened));
+  #first = new Rows(
+    byId('problems'),
+    () => new Row(),
+    () => 'first',
+  );
+  /** @type {Rows<Problem>} */
+  #others = new Rows(byId('problems'), () => new FoldedRow(), stableTitle);
   #healthy = byId('healthy');
   #announcer = byId('announcer');
   /** @type {string | undefined} */
@@ -90,23 +78,25 @@ export class Status {
    * Shows the first problem in full and the others folded, and names the parts that have none.
    * What shadow mode would do is not a problem, so it changes neither the sign nor the title.
    * @param {Snapshot | undefined} snapshot the last one that was received, if any
-   * @param {boolean} isLost whether the latest request for a snapshot failed
+   * @param {unknown} failure why the latest request for a snapshot failed, if it did
    */
-  show(snapshot, isLost) {
+  show(snapshot, failure) {
     byId('connecting').hidden = true;
 
+    const isLost = failure !== undefined;
     const verdict = snapshot?.verdict;
     const problems = [
-      ...(isLost ? [lost(snapshot)] : []),
+      ...(isLost ? [lost(snapshot, failure)] : []),
       ...(snapshot ? problemsOf(snapshot) : []),
     ];
-    const notes = verdict?.notes ?? [];
+    // What was healthy in the last snapshot may no longer be healthy.
+    const notes = isLost ? [] : (verdict?.notes ?? []);
 
     const [first, ...others] = problems;
     if (first !== undefined) {
       this.#first.show([first]);
       setText(this.#healthy, notes.join('\n'));
-      const worstLevel = isLost || verdict === undefined ? 'bad' : verdict.level;
+      const worstLevel = isLost || verdict === undefined ? first.level : verdict.level;
       document.title = `${SIGNS[worstLevel]} Sluice`;
     } else if (verdict !== undefined) {
       this.#first.show([{ level: verdict.level, title: verdict.title, details: notes }]);
@@ -132,15 +122,56 @@ export class Status {
 
 /** @param {Snapshot} snapshot */
 function problemsOf({ verdict, at }) {
-  return verdict.problems.map((each) => ({ ...each, details: withLocalTimes(each.details, at) }));
+  return verdict.problems.map((each) => ({ ...each, details: withShortTimes(each.details, at) }));
 }
 
 /**
+ * Says in a few words whether the page is up to date.
+ * @param {unknown} failure why the latest request for a snapshot failed, if it did
+ */
+export function connectionText(failure) {
+  if (failure === undefined) return 'live';
+  if (!isAnswerOfInstance(failure)) return 'no connection, retrying';
+  return failure.status === UNAUTHORIZED ? 'logged out' : 'no data, retrying';
+}
+
+/**
+ * @param {unknown} failure
+ * @returns {failure is ApiError}
+ */
+function isAnswerOfInstance(failure) {
+  return failure instanceof ApiError && !PROXY_FAILURES.includes(failure.status);
+}
+
+/**
+ * Explains why the page gets no snapshots, and what that means for clients.
  * @param {Snapshot | undefined} snapshot
+ * @param {unknown} failure
  * @returns {Problem}
  */
-function lost(snapshot) {
-  const time = snapshot && new Date(snapshot.at).toLocaleTimeString('en-GB');
-  const details = time ? [`The data below was last updated at ${time}`] : [];
-  return { level: 'bad', title: 'This instance is unreachable', details };
+function lost(snapshot, failure) {
+  const time = snapshot && clockText(Date.parse(snapshot.at), 'medium');
+  const age = time ? [`The data below was last updated at ${time} UTC`] : [];
+  if (!isAnswerOfInstance(failure)) {
+    const details = [
+      'If Sluice has stopped, its clients get connection errors, unless a load balancer sends ' +
+        'them to another instance',
+      'If only your connection to it has ended, such as a port forward, clients are not affected',
+    ];
+    return { level: 'bad', title: 'This instance is unreachable', details: [...age, ...details] };
+  }
+
+  if (failure.status !== UNAUTHORIZED) {
+    const details = [`The instance is running, but answers: ${failure.message}`, ...age];
+    return { level: 'warn', title: 'The dashboard gets no data', details };
+  }
+  return {
+    level: 'warn',
+    title: 'Your login is no longer valid',
+    details: [
+      'The admin token has changed. Sluice is running, and clients are not affected',
+      ...age,
+    ],
+    link: { text: 'Log in again', href: location.pathname },
+  };
 }

@@ -1,6 +1,6 @@
 /** Who is throttled: by which limits, on which routes, and since when. */
 import { isGlobalKey, KeyButton } from './client.js';
-import { addUp, groupByClient } from './client-totals.js';
+import { addUp, groupByClient, identityOf } from './client-totals.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { listed, planText, plural, span, timeOf, withDistinctLabels } from './format.js';
 
@@ -44,7 +44,8 @@ class Row {
 
 /** The section of the page that lists the throttled clients. */
 export class Throttled {
-  #rows = new Rows(byId('throttled'), () => new Row());
+  /** @type {Rows<Client & { readonly at: string }>} */
+  #rows = new Rows(byId('throttled'), () => new Row(), identityOfDenied);
   #none = byId('not-throttled');
 
   /** @param {Snapshot} snapshot */
@@ -74,6 +75,14 @@ export function deniedBy(limits) {
     .map((denied) => ({ denied, ...addUp(denied) }))
     .toSorted((a, b) => b.requests - a.requests);
   return { clients, shared };
+}
+
+/**
+ * Identifies a client of {@link deniedBy}, whichever limits deny it.
+ * @param {Client} client
+ */
+export function identityOfDenied({ denied: [first] }) {
+  return first === undefined ? '' : identityOf(first.limit, first.key);
 }
 
 /**

@@ -31,7 +31,11 @@ class TimeRow {
 /** The table in the view of a limit. It is hidden if no request has been forwarded. */
 export class UpstreamTimes {
   #body = el('tbody');
-  #rows = new Rows(this.#body, () => new TimeRow());
+  #rows = new Rows(
+    this.#body,
+    () => new TimeRow(),
+    ({ limit, entry }) => `${limit.name} ${entry.key}`,
+  );
   element = el(
     'table',
     { class: 'keys upstream-time' },

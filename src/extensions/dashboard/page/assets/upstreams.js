@@ -72,7 +72,11 @@ class Group {
   #numbers = Array.from({ length: COLUMNS - 1 }, () => el('td'));
   element = el('tbody', {}, el('tr', {}, this.#name, ...this.#numbers));
   /** @type {Rows<ServerAt>} */
-  #servers = new Rows(this.element, () => new ServerRow());
+  #servers = new Rows(
+    this.element,
+    () => new ServerRow(),
+    ({ server }) => server.server,
+  );
 
   /** @param {{ readonly upstream: Upstream, readonly snapshot: Snapshot }} item */
   show({ upstream, snapshot: { at, verdict } }) {
@@ -99,7 +103,11 @@ class Group {
 
 /** The section of the page that shows the upstreams. */
 export class Upstreams {
-  #rows = new Rows(byId('upstreams'), () => new Group());
+  #rows = new Rows(
+    byId('upstreams'),
+    () => new Group(),
+    ({ upstream }) => upstream.name,
+  );
   #note = byId('upstreams-note');
 
   /** @param {Snapshot} snapshot */
