@@ -33,6 +33,9 @@ class Inbox implements TransportHandler {
     return String(hello) === 'valid hello' ? this.peer : { rejected: 'malformed' };
   }
   refused(): void {}
+  countForgeries(): number {
+    return 0;
+  }
   message(bytes: Uint8Array): void {
     this.messages.push(Buffer.from(bytes).toString('latin1'));
   }

@@ -35,6 +35,11 @@ const MIN_READ_BYTES = 64 * 1024;
 const ABANDONED_MS = 2 * IDLE_TIMEOUT_MS;
 /** Maximum size of the incomplete frames of all connections in bytes. */
 const MAX_HELD_BYTES = 64 * 1024 ** 2;
+/**
+ * A connection is closed after this many frames that are not authentic, because each of them costs
+ * the derivation of a key. A program at a listed address can pass on a greeting without the secret.
+ */
+const MAX_FORGERIES = 64;
 
 /** The settings and dependencies of {@link AcceptedConnection}. */
 export interface AcceptedConnectionOptions {
@@ -68,6 +73,7 @@ export class AcceptedConnection {
   #isAckPending = false;
   /** The bytes that this connection has taken from the budget. */
   #heldBytes = 0;
+  #forgeries = 0;
 
   constructor(socket: Socket, options: AcceptedConnectionOptions) {
     this.#socket = socket;
@@ -161,7 +167,11 @@ export class AcceptedConnection {
     const handler = this.#options.handler();
     if (handler === undefined) {
       this.close();
-    } else if (type === HELLO) {
+      return false;
+    }
+
+    const earlierForgeries = handler.countForgeries();
+    if (type === HELLO) {
       this.#admit(handler, bytes);
     } else if (type === REQUEST) {
       this.#respond(handler, bytes);
@@ -169,6 +179,9 @@ export class AcceptedConnection {
       this.#isAckPending = true;
       handler.message(bytes);
     }
+
+    this.#forgeries += handler.countForgeries() - earlierForgeries;
+    if (this.#forgeries >= MAX_FORGERIES) this.close();
     return !this.#isClosed();
   }
 

@@ -95,4 +95,6 @@ export interface TransportHandler {
    * only valid during the call.
    */
   request(bytes: Uint8Array): Uint8Array | undefined;
+  /** Returns how much of all that was received so far has failed its authentication. */
+  countForgeries(): number;
 }

@@ -67,6 +67,7 @@ export class Messenger {
   readonly #warnings: LogThrottle;
   /** The monotonic time of the last message from another process with this instance's address. */
   #duplicateSeenAt = Number.NEGATIVE_INFINITY;
+  #forgeries = 0;
 
   constructor(options: MessengerOptions) {
     this.#options = options;
@@ -79,6 +80,7 @@ export class Messenger {
       refused: (address, mismatch) => this.#warnOfMismatch(address, mismatch),
       message: (bytes) => this.#receive(bytes),
       request: (bytes) => this.#respond(bytes),
+      countForgeries: () => this.#forgeries,
     });
   }
 
@@ -179,6 +181,7 @@ export class Messenger {
     const { telemetry, self } = this.#options;
     if (kind !== 'response') this.#noteDuplicate(result);
     if ('rejected' in result) {
+      if (result.rejected === 'unauthenticated') this.#forgeries++;
       telemetry.peerMessageRejected(result.rejected);
       this.#warn(result);
       return undefined;

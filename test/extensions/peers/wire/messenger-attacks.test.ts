@@ -215,6 +215,24 @@ describe('a message', () => {
   });
 });
 
+it('a connection with a valid greeting is closed after 64 forged messages', async () => {
+  const receiver = await startMessenger('tcp');
+  const self = { address: '127.0.0.1:1', incarnation: 1 };
+  const hello = new Envelope(self, [SECRET], systemClock).seal('hello', 0, new Uint8Array());
+  const forged = new Envelope(self, ['another secret'], systemClock).seal(
+    'message',
+    1,
+    hello.bytes,
+  );
+
+  const port = Number(/\d+$/.exec(receiver.self.address)?.[0]);
+  const socket = connect(port, '127.0.0.1').on('error', () => {});
+  const frames = Array.from({ length: 1_000 }, () => frame(MESSAGE, forged.bytes));
+  socket.resume().end(Buffer.concat([PEER_PREFACE, frame(HELLO, hello.bytes), ...frames]));
+  await eventually('the connection is closed', () => socket.closed);
+  assert.equal(receiver.rejected.length, 64);
+});
+
 describe('a request', () => {
   /** Sends the requests of `sender` to `target`, whichever member they name. */
   function divert(sender: TestMessenger, target: TestMessenger): void {
