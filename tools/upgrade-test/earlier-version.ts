@@ -59,6 +59,18 @@ export function unpackVersion(ref: string, folder: string): readonly string[] {
   return [process.execPath, join(folder, 'src/main.ts')];
 }
 
+/** Returns whether the sources in `folder` can form one fleet of peers with this version. */
+export function hasSameMessageFormat(folder: string): boolean {
+  return messageFormatOf(folder) === messageFormatOf(ROOT);
+}
+
+function messageFormatOf(folder: string): string {
+  const source = readFileSync(join(folder, 'src/extensions/peers/wire/envelope.ts'), 'utf8');
+  const version = /^const VERSION = (\d+);$/m.exec(source)?.[1];
+  assert.ok(version, `${folder} does not state the version of its messages`);
+  return version;
+}
+
 /** Returns whether this clone locks the same packages that the sources in `folder` need to run. */
 function hasDependenciesOf(folder: string): boolean {
   const installed = lockedPackages(ROOT);

@@ -1,4 +1,4 @@
-/** Instances behind a load balancer, which are replaced one by one as the guide describes it. */
+/** Instances behind a load balancer, which are replaced as the guide and the changelog say. */
 import assert from 'node:assert/strict';
 import { mkdtempDisposableSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -43,6 +43,10 @@ export class Fleet implements AsyncDisposable {
   /** All processes that have run, for their logs. */
   readonly #started: Gateway[] = [];
   readonly #configs: object[] = [];
+  /** The settings that all instances have in common. */
+  #settings: object = {};
+  /** The addresses that discovery lists. The last one is free for an additional instance. */
+  readonly #peerAddresses: string[] = [];
   readonly #resources = new AsyncDisposableStack();
   /** The instances to which the load balancer sends requests, with their requests in progress. */
   readonly #inRotation = new Map<Gateway, Set<Promise<unknown>>>();
@@ -52,18 +56,18 @@ export class Fleet implements AsyncDisposable {
     this.sharing = sharing;
   }
 
-  /** Starts all instances with `program`. `settings` are the limits and routes. */
-  async start(program: Program, settings: object): Promise<void> {
+  /**
+   * Starts all instances with `program`.
+   *
+   * @param settings the limits and routes
+   * @param hasData whether peers have data directories
+   */
+  async start(program: Program, settings: object, hasData = true): Promise<void> {
+    this.#settings = settings;
     const shared = this.sharing === 'peers' ? await this.#asPeers() : await this.#withRedis();
-    for (const sharingSettings of shared) {
-      this.#configs.push({
-        listen: `127.0.0.1:${await freePort()}`,
-        admin: { listen: `127.0.0.1:${await freePort()}` },
-        log: { access: 'off' },
-        ...sharingSettings,
-        ...settings,
-      });
-    }
+    for (const each of shared) this.#configs.push(await this.#configWith(each));
+    if (this.sharing === 'peers' && hasData) this.useDataDirectories();
+
     for (const index of this.#configs.keys()) await this.#startInstance(index, program);
     await this.#waitUntilFormed();
   }
@@ -79,6 +83,36 @@ export class Fleet implements AsyncDisposable {
     assert.equal(await instance.stop(), 0, instance.stderr());
     await this.#startInstance(index, program);
     await this.#waitUntilFormed();
+  }
+
+  /** Stops all instances gracefully and at the same time, and then starts `program` on all. */
+  async restartAll(program: Program): Promise<void> {
+    this.#inRotation.clear();
+    const stop = async (instance: Gateway): Promise<void> =>
+      assert.equal(await instance.stop(), 0, instance.stderr());
+    await Promise.all(this.instances.map(stop));
+
+    await Promise.all(this.#configs.map((_, index) => this.#startInstance(index, program)));
+    await this.#waitUntilFormed();
+  }
+
+  /** Gives each peer a data directory, from its next start on. */
+  useDataDirectories(): void {
+    const folder = this.#resources.use(mkdtempDisposableSync(join(tmpdir(), 'sluice-data-')));
+    for (const [index, config] of this.#configs.entries()) {
+      this.#configs[index] = { ...config, data: join(folder.path, String(index)) };
+    }
+  }
+
+  /**
+   * Starts an additional peer without data, as the surge of a rollout does. It gets no requests,
+   * and the caller stops it.
+   */
+  async startSurge(program: Program): Promise<Gateway> {
+    const address = this.#peerAddresses.at(-1);
+    assert.ok(address);
+    const config = await this.#configWith({ ...this.#peerAt(address), startupTimeout: 0 });
+    return startAsChildProcess({ program, config });
   }
 
   /**
@@ -131,20 +165,31 @@ export class Fleet implements AsyncDisposable {
   }
 
   async #asPeers(): Promise<readonly object[]> {
-    const folder = this.#resources.use(mkdtempDisposableSync(join(tmpdir(), 'sluice-data-')));
-    const hosts: string[] = [];
-    while (hosts.length < FLEET_SIZE) hosts.push(`127.0.0.1:${await freePort()}`);
+    const addresses = this.#peerAddresses;
+    while (addresses.length <= FLEET_SIZE) addresses.push(`127.0.0.1:${await freePort()}`);
+    return addresses.slice(0, FLEET_SIZE).map((address) => this.#peerAt(address));
+  }
 
-    return hosts.map((address, index) => ({
-      data: join(folder.path, String(index)),
+  #peerAt(address: string): object {
+    return {
       peers: {
         listen: address,
         advertise: address,
         secret: 's'.repeat(32),
         timeout: '5s',
-        discovery: { hosts },
+        discovery: { hosts: this.#peerAddresses },
       },
-    }));
+    };
+  }
+
+  async #configWith(sharingSettings: object): Promise<object> {
+    return {
+      listen: `127.0.0.1:${await freePort()}`,
+      admin: { listen: `127.0.0.1:${await freePort()}` },
+      log: { access: 'off' },
+      ...sharingSettings,
+      ...this.#settings,
+    };
   }
 
   async #startInstance(index: number, program: Program): Promise<void> {

@@ -6,7 +6,10 @@
  * instance must know all state so far. So each version reads what the other one has written, both
  * next to it and after it has stopped. The test uses only the public interfaces of both versions.
  *
- * In such a fleet, the running instances can make up for stored data that does not open. The
+ * Peers with different message formats cannot form one fleet. The test then checks that a rolling
+ * upgrade stalls without a loss, and takes the steps of the changelog instead.
+ *
+ * In a fleet, the running instances can make up for stored data that does not open. The
  * earlier version therefore also starts alone, on a sample that this version has written.
  */
 import assert from 'node:assert/strict';
@@ -17,6 +20,7 @@ import { after, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { program } from 'commander';
 import type { SearchResult } from '../../src/admin/search/search-schema.ts';
+import { request } from '../../test/support/clients/http.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
 import { FROM_SOURCES } from '../../test/support/instances/gateway-process.ts';
 import { installServers } from '../../test/support/servers/install-servers.ts';
@@ -29,7 +33,12 @@ import {
 } from '../../test/support/stored-samples/samples.ts';
 import { MID_MONTH } from '../../test/support/time/endless-window.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
-import { contentsKnownTo, isCommit, unpackVersion } from './earlier-version.ts';
+import {
+  contentsKnownTo,
+  hasSameMessageFormat,
+  isCommit,
+  unpackVersion,
+} from './earlier-version.ts';
 import type { Program } from './fleet.ts';
 import { callAdmin, FLEET_SIZE, Fleet } from './fleet.ts';
 
@@ -219,25 +228,45 @@ function expectUsage(fleet: Fleet): Expectation {
   };
 }
 
-async function upgradeAndRollBack(fleet: Fleet, scenario: Scenario, earlier: Program) {
-  const expectations: Expectation[] = [];
-  let restarts = 0;
+/** Starts the earlier version, and registers the busy clients. */
+async function startFleet(fleet: Fleet, scenario: Scenario, earlier: Program, hasData?: boolean) {
+  const settings = {
+    limits: { quota: scenario.limit },
+    routes: [{ respond: {}, limits: ['quota'] }],
+  };
+  await fleet.start(earlier, settings, hasData);
+  for (const apiKey of BUSY_KEYS) {
+    for (const instance of fleet.instances) {
+      await callAdmin(instance, 'PUT', `/v1/customers/${apiKey}`, { plan: 'pro' });
+    }
+  }
+}
 
-  const writeAndVerify = async (): Promise<void> => {
+/** Returns a function that writes new state through each instance, and verifies all state so far. */
+function stateWriter(fleet: Fleet, scenario: Scenario): (step: string) => Promise<void> {
+  const expectations: Expectation[] = [];
+  let round = 0;
+  return async (step) => {
     for (const [index, writer] of fleet.instances.entries()) {
       for (const write of scenario.writes) {
-        expectations.push(await write(fleet, writer, `${restarts}-${index}`));
+        expectations.push(await write(fleet, writer, `${round}-${index}`));
       }
     }
-    await expectEverywhere(fleet, `all state is known after ${restarts} restarts`, expectations);
+    round++;
+    await expectEverywhere(fleet, `all state is known after ${step}`, expectations);
   };
+}
+
+async function upgradeAndRollBack(fleet: Fleet, scenario: Scenario, earlier: Program) {
+  const writeAndVerify = stateWriter(fleet, scenario);
+  let restarts = 0;
 
   const replaceAll = async (step: string, version: Program): Promise<void> => {
     await underLoad(fleet, async () => {
       for (let index = 0; index < FLEET_SIZE; index++) {
         await fleet.replace(index, version);
         restarts++;
-        await writeAndVerify();
+        await writeAndVerify(`${restarts} restarts`);
       }
     });
     const totals = [expectBusyCounters(fleet, restarts)];
@@ -246,19 +275,48 @@ async function upgradeAndRollBack(fleet: Fleet, scenario: Scenario, earlier: Pro
     assert.deepEqual(fleet.loggedErrors(), []);
   };
 
-  await fleet.start(earlier, {
-    limits: { quota: scenario.limit },
-    routes: [{ respond: {}, limits: ['quota'] }],
-  });
-  for (const apiKey of BUSY_KEYS) {
-    for (const instance of fleet.instances) {
-      await callAdmin(instance, 'PUT', `/v1/customers/${apiKey}`, { plan: 'pro' });
-    }
-  }
-  await writeAndVerify();
+  await startFleet(fleet, scenario, earlier);
+  await writeAndVerify('the start');
 
   await replaceAll('upgrade', FROM_SOURCES);
   await replaceAll('rollback', earlier);
+}
+
+/** Takes the steps of the changelog for peers with another message format and without `data`. */
+async function upgradeWithFullStop(fleet: Fleet, scenario: Scenario, earlier: Program) {
+  const writeAndVerify = stateWriter(fleet, scenario);
+  await startFleet(fleet, scenario, earlier, false);
+  await writeAndVerify('the start');
+
+  await underLoad(fleet, async () => {
+    {
+      await using surge = await fleet.startSurge(FROM_SOURCES);
+      await eventually('the earlier version misses the new instance', async () => {
+        const lists = fleet.instances.map((each) => callAdmin<object>(each, 'GET', '/v1/peers'));
+        return JSON.stringify(await Promise.all(lists)).includes('"dead"');
+      });
+      await writeAndVerify('a rolling upgrade has stalled');
+      const readiness = await request({ port: surge.adminPort, path: '/readyz' });
+      assert.equal(readiness.status, 503);
+      assert.match(readiness.text(), /uses a different message format/);
+    }
+
+    fleet.useDataDirectories();
+    for (let index = 0; index < FLEET_SIZE; index++) await fleet.replace(index, earlier);
+  });
+  await writeAndVerify('the instances have got data directories');
+
+  for (const [step, version] of [
+    ['the upgrade', FROM_SOURCES],
+    ['the rollback', earlier],
+  ] as const) {
+    await fleet.restartAll(version);
+    await writeAndVerify(step);
+    // Only the restarts under load may miscount.
+    const counted = [expectBusyCounters(fleet, FLEET_SIZE)];
+    await expectEverywhere(fleet, `all requests are counted after ${step}`, counted);
+  }
+  assert.deepEqual(fleet.loggedErrors(), []);
 }
 
 const [ref = ''] = program
@@ -280,7 +338,8 @@ describe(`an upgrade from ${ref} and its rollback`, () => {
     for (const scenario of SCENARIOS[sharing]) {
       it(`keep ${scenario.name} with ${sharing}`, async () => {
         await using fleet = new Fleet(sharing);
-        await upgradeAndRollBack(fleet, scenario, earlier);
+        const canMix = sharing !== 'peers' || hasSameMessageFormat(folder.path);
+        await (canMix ? upgradeAndRollBack : upgradeWithFullStop)(fleet, scenario, earlier);
       });
     }
   }
