@@ -5,19 +5,24 @@ import { DENIALS_WINDOW_MS, slidingPolicy } from './ban.ts';
 /** The recent denials of one key by one limit, in this process. Times are Unix milliseconds. */
 export class DenialCount {
   #state: SlidingWindowState | undefined;
-  #expiresAt = 0;
+  #expiresAt: number;
   /** The units that were left in the counter of resets, when it was last read. */
   #resetsLeft: number | undefined;
+
+  /** Starts without denials, because the first ones may still wait for their confirmation. */
+  constructor(now: number) {
+    this.#expiresAt = now + DENIALS_WINDOW_MS;
+  }
 
   /** Whether no denial counts anymore. */
   isExpired(now: number): boolean {
     return now >= this.#expiresAt;
   }
 
-  /** Counts a denial. Returns whether there have been `after` denials within the window. */
-  add(after: number, now: number): boolean {
+  /** Counts denials. Returns whether there have been `after` denials within the window. */
+  add(denials: number, after: number, now: number): boolean {
     const policy = slidingPolicy(after, DENIALS_WINDOW_MS);
-    const { next, remaining } = slidingWindow.decide(policy, this.#state, 1, now);
+    const { next, remaining } = slidingWindow.decide(policy, this.#state, denials, now, now);
     this.#state = next;
     this.#expiresAt = Math.max(this.#expiresAt, slidingWindow.expiresAt(policy, next));
     return remaining === 0;

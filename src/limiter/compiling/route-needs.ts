@@ -67,6 +67,7 @@ export function routeContextOf(limits: readonly Limit[], shared: EvaluationConte
   // Strategies in memory come first, because their denials save a network round trip.
   const strategies = [...new Set(limits.map(({ strategy }) => strategy))];
   strategies.sort((a, b) => Number(isRemote(a)) - Number(isRemote(b)));
+  shared.bans.refundedLimits.addRoute(limits, strategies);
 
   const strictLimits = limits.filter((limit) => !allowsAfterError(limit)).map(({ name }) => name);
   return { ...shared, strategies, strictLimits };

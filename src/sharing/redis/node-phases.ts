@@ -23,6 +23,12 @@ const NEXT_PHASES: Readonly<Record<Phase, readonly Phase[]>> = {
 export class NodePhases {
   /** Has no entry for a node that is serving, so a healthy Redis costs a request no lookup. */
   readonly #phases = new Map<string, Phase>();
+  readonly #repairListeners: (() => void)[] = [];
+
+  /** Calls `listener` after each phase in which the instances repair the counters of a node. */
+  onRepair(listener: () => void): void {
+    this.#repairListeners.push(listener);
+  }
 
   get areAllServing(): boolean {
     return this.#phases.size === 0;
@@ -40,6 +46,9 @@ export class NodePhases {
 
     if (next === 'serving') this.#phases.delete(node);
     else this.#phases.set(node, next);
+
+    if (current !== 'restoring' && current !== 'charging') return;
+    for (const listener of this.#repairListeners) listener();
   }
 
   /** Forgets a node that serves no slot anymore. */

@@ -104,13 +104,12 @@ it('the exception for browsers causes a warning only on a limit without ban', ()
   assert.ok(findingsOf({ a: spared }).includes('open-except'));
 });
 
-it('mesh and gossip get the advice of a higher after', () => {
+it('mesh and gossip can ban at the first denial after failed logins', () => {
   for (const sharing of ['mesh', 'gossip']) {
     const failures = 'charge: { status: 401 }, reserve: 0';
     const findings = (ban: string): string[] =>
       findingsOf({ a: `key: ip, ${failures}, sharing: ${sharing}, ban: ${ban}` }, PEERS);
-    assert.deepEqual(findings('10m'), ['early-ban']);
-    assert.deepEqual(findings('{ for: 10m, after: 20 }'), []);
+    assert.deepEqual(findings('10m'), []);
   }
 });
 

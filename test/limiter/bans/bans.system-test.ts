@@ -1,11 +1,15 @@
 /** Bans on three instances, with each way of sharing and with a Redis that fails. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { startEtcd } from '../../support/servers/etcd.ts';
 import { startRedis } from '../../support/servers/redis.ts';
+import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
@@ -63,6 +67,12 @@ async function prepareFleet(sharing: string, stack: AsyncDisposableStack): Promi
     return Array.from({ length: INSTANCES }, () => ({ redis: { url, timeout: PATIENCE } }));
   }
 
+  if (sharing === 'a Redis Cluster') {
+    const { addresses } = stack.use(await startRedisCluster({ replicas: 0 }));
+    const cluster = addresses.map(({ host, port }) => `redis://${host}:${port}`);
+    return Array.from({ length: INSTANCES }, () => ({ redis: { cluster, timeout: PATIENCE } }));
+  }
+
   const etcd = sharing === 'leader' ? stack.use(await startEtcd()) : undefined;
   const election = etcd && { etcd: { endpoints: [etcd.endpoint], keyPrefix: 'shop' } };
   return (await peerSettings()).map((settings) => ({ ...settings, ...election }));
@@ -90,6 +100,72 @@ describe('a limit of one unit that reserves nothing', () => {
 
       await untilResult(first, 'guess', '401');
       for (const app of apps) await untilResult(app, 'guess', 'denied');
+    });
+  }
+});
+
+describe('a ban by IP address, beside a limit per API key', () => {
+  const BURST = 150;
+
+  /** Sends a burst to all instances. They have accepted each connection before it begins. */
+  async function sendTogether(apps: readonly RunningApp[], key: string): Promise<string[]> {
+    const ports = apps.flatMap(({ port }) => new Array<number>(BURST).fill(port));
+    const sockets = ports.map((port) => connect(port, '127.0.0.1'));
+    for (const socket of sockets) socket.write('HEAD /free HTTP/1.1\r\nHost: shop\r\n\r\n');
+    await Promise.all(sockets.map((socket) => once(socket, 'readable')));
+
+    const head = `GET / HTTP/1.1\r\nHost: shop\r\nX-Api-Key: ${key}\r\nConnection: close\r\n\r\n`;
+    for (const socket of sockets) socket.write(head);
+    return Promise.all(sockets.map((socket) => text(socket)));
+  }
+
+  for (const store of ['a Redis Cluster', 'leader', 'random-leaders']) {
+    it(`spares an address within its limit with ${store}, and hits one above it`, async () => {
+      await using stack = new AsyncDisposableStack();
+      const sharing = SHARED.includes(store) ? store : 'redis';
+      const limits = {
+        'per-key': { key: 'header:x-api-key', rate: '10/10m', sharing },
+        'per-address': { key: 'ip', rate: '50/10m', ban: '10h', sharing },
+      };
+      const routes = [
+        { match: { path: '/free' }, respond: { status: 200 }, limits: [] },
+        { respond: { status: 200 }, limits: Object.keys(limits) },
+      ];
+      const apps = await Promise.all(
+        (await prepareFleet(store, stack)).map(async (more) =>
+          stack.use(await startInProcess({ routes, limits, ...more })),
+        ),
+      );
+      const [first] = apps;
+      assert(first !== undefined);
+      const remaining = async ({ adminUrl }: RunningApp, path: string): Promise<unknown> => {
+        const response = await fetch(`${adminUrl}/v1/limits/${path}`);
+        return /"remaining":(\d+)/.exec(await response.text())?.[1];
+      };
+      const ofAddress = 'per-address/keys/127.0.0.1';
+      for (const app of apps) {
+        for (const path of [ofAddress, 'per-key/keys/batch']) {
+          await eventually('the counter has a store', () => remaining(app, path));
+        }
+      }
+
+      const responses = await sendTogether(apps, 'batch');
+      assert.ok(
+        responses.some((response) => /"violated-policies":[^\]]*per-address/.test(response)),
+      );
+      assert.equal(responses.filter((response) => response.includes('banned')).length, 0);
+      await eventually('the refunds have arrived', async () => {
+        return Number(await remaining(first, ofAddress)) >= 40;
+      });
+      for (const app of apps) await untilResult(app, 'colleague', '200');
+
+      let keys = 0;
+      for (; keys < 50; keys++) await send(first, `key-${keys}`);
+      await eventually('an address with many keys is banned', async () => {
+        keys += 1;
+        return (await send(first, `key-${keys}`)) === 'banned';
+      });
+      for (const app of apps) await untilResult(app, 'colleague', 'banned');
     });
   }
 });

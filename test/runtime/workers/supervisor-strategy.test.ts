@@ -72,6 +72,16 @@ strategyConformance('a strategy of the supervisor', async () => ({
 }));
 
 describe('a strategy of the supervisor', () => {
+  it('passes on that a denial is inexact', async (t) => {
+    const counters = local();
+    const denial = { allowed: false, remaining: 0, retryAfterMs: 9, resetMs: 9, at: 1 };
+    const decisions = [{ ...denial, maxRemaining: 3 }];
+    t.mock.method(counters, 'reserve', () => ({ allowed: false, decisions }));
+
+    const received = await share(counters).strategy.reserve([check(SLIDING)]);
+    assert.equal(received.decisions[0]?.maxRemaining, 3);
+  });
+
   it('learns which counters clients share', async (t) => {
     const inSupervisor = local();
     const reserve = t.mock.method(inSupervisor, 'reserve');

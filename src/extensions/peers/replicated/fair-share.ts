@@ -31,6 +31,12 @@ export interface TokenLevel {
   /** undefined if the bucket is full. */
   state: TokenBucketState | undefined;
   peersNet: number;
+  /**
+   * How much higher the level of an exact bucket can be. A replica does not know when its peers
+   * have charged their units, and assumes the latest possible time. An exact bucket would have paid
+   * for the requests that were denied inexactly, so the difference can also be negative.
+   */
+  maxError: number;
 }
 
 /**

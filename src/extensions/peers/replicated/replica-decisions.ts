@@ -242,6 +242,9 @@ export class ReplicaDecisions {
 
     fairShare.level = updateLevel(fairShare.level, counter, policy, now, elapsedMs);
     const known = tokenBucket.decide(policy, fairShare.level.state, cost, now, undefined, needs);
+    // A full bucket has no error, except for the refill since charges that are still on their way.
+    const wasFull = known.allowed && known.remaining + cost >= policy.burst;
+    if (wasFull) fairShare.level.maxError = this.propagation.horizonMs * policy.limit;
     if (share >= 1) {
       fairShare.visibleLevel = undefined;
       return this.#share(check, known, counter, fairShare, index, now, known.next);
@@ -304,6 +307,7 @@ export class ReplicaDecisions {
     return {
       allowed,
       remaining,
+      maxRemaining: allowed ? undefined : maxRemainingOf(check, counter, index, now),
       retryAfterMs,
       resetMs: known.resetMs,
       at,
@@ -485,6 +489,52 @@ function decideWindow(
   };
 }
 
+/**
+ * Returns the most units that an exact counter can have left for a denied check, or undefined if
+ * they would not suffice either. They include the shares of the peers, and the units of buckets
+ * that have begun before the window.
+ */
+function maxRemainingOf(
+  check: Check,
+  counter: ReplicaCounter,
+  index: number,
+  now: number,
+): number | undefined {
+  const { policy } = check;
+  requireCounter(policy);
+  if (policy.algorithm === 'token-bucket') {
+    const level = counter.fairShare?.level;
+    return level && takeFromExactBucket(level, policy, needsOf(check), now)
+      ? policy.burst
+      : undefined;
+  }
+
+  let left = policy.limit - counter.netUntil(index);
+  for (const bucket of counter.buckets) {
+    const mayHaveExpired = bucket.index * counter.bucketMs <= now - policy.windowMs;
+    if (mayHaveExpired && bucket.index > index - counter.bucketCount) left += bucket.net;
+  }
+  return left >= needsOf(check) ? left : undefined;
+}
+
+/**
+ * Returns whether an exact token bucket may have had the units for a denied check. It would then
+ * have spent them, so a flood soon gets only exact denials.
+ */
+function takeFromExactBucket(
+  level: TokenLevel,
+  policy: TokenBucketPolicy,
+  needs: number,
+  now: number,
+): boolean {
+  const known = tokenBucket.decide(policy, level.state, 0, now).next.level;
+  const needed = needs * policy.windowMs;
+  if (known + level.maxError < needed) return false;
+
+  level.maxError -= needed;
+  return true;
+}
+
 /** Sums the units of the visible instances in the window that ends with bucket `index`. */
 function visibleUntil(
   { buckets, bucketCount }: ReplicaCounter,
@@ -517,17 +567,20 @@ function updateLevel(
   now: number,
   elapsedMs: number,
 ): TokenLevel {
-  if (level === undefined)
-    return { state: levelFromBuckets(counter, policy, now), peersNet: counter.peersNet };
+  if (level === undefined) return firstLevel(counter, policy, now);
   const charged = counter.peersNet - level.peersNet;
   if (charged === 0) return level;
   const full = policy.burst * policy.windowMs;
   const { state } = level;
   let units = full;
+  let highest = full;
   let at = now;
   if (state !== undefined && state.at - now <= policy.windowMs) {
     at = Math.max(state.at, now);
-    units = Math.min(full, state.level + (at - state.at) * policy.limit);
+    const refilled = state.level + (at - state.at) * policy.limit;
+    units = Math.min(full, refilled);
+    // If the peers have charged before the refill, none of it was lost to a full bucket.
+    highest = Math.min(full, refilled + level.maxError - charged * policy.windowMs);
   }
 
   units = subtract(units, charged, policy);
@@ -535,7 +588,20 @@ function updateLevel(
     units = Math.max(units, levelFromBuckets(counter, policy, now)?.level ?? full);
   level.state = { level: units, at };
   level.peersNet = counter.peersNet;
+  level.maxError = highest - units;
   return level;
+}
+
+/** Estimates the level of a token bucket on which this instance has not decided yet. */
+function firstLevel(counter: ReplicaCounter, policy: TokenBucketPolicy, now: number): TokenLevel {
+  const { bucketMs, peersNet } = counter;
+  const state = levelFromBuckets(counter, policy, now);
+  const missing = state === undefined ? 0 : policy.burst * policy.windowMs - state.level;
+  // At best, the units were charged at the start of their bucket, and have been refilled since.
+  const index = Math.floor(now / bucketMs);
+  const firstIndex = (counter.find(index - 1)?.net ?? 0) > 0 ? index - 1 : index;
+  const maxRefill = (now - firstIndex * bucketMs) * policy.limit;
+  return { state, peersNet, maxError: Math.min(missing, maxRefill) };
 }
 
 /**

@@ -14,6 +14,7 @@ export interface CachedDenial {
   /** The units that the denied check needed. */
   readonly needs: number;
   readonly remaining: number;
+  readonly maxRemaining: Decision['maxRemaining'];
   /** For how long the denial is repeated. */
   readonly holdMs: number;
   /** When the denial expires. It counts from sending the check, so it is never too late. */
@@ -21,6 +22,8 @@ export interface CachedDenial {
   /** When the client should retry. It counts from the reply, so it is never too early. */
   readonly retryAt: number;
   readonly resetAt: number;
+  /** When a refund has ended the denial. Denials of earlier checks are outdated, too. */
+  readonly refundedAt?: number;
 }
 
 /** Returns the decision on a check with these needs, or undefined if the denial does not apply. */
@@ -30,7 +33,7 @@ export function repeatDenial(
   now: number,
 ): Decision | undefined {
   if (denial === undefined || needs < denial.needs || now >= denial.until) return undefined;
-  return {
+  const decision: Decision = {
     allowed: false,
     remaining: denial.remaining,
     retryAfterMs: denial.retryAt - now,
@@ -39,16 +42,25 @@ export function repeatDenial(
     by: 'memory',
     permit: undefined,
   };
+  const { maxRemaining } = denial;
+  return maxRemaining === undefined ? decision : { ...decision, maxRemaining };
+}
+
+/** Ends a denial, because this instance has refunded units of its counter. */
+export function denialAfterRefund(denial: CachedDenial, now: number): CachedDenial {
+  return { ...denial, until: now, retryAt: now, refundedAt: now };
 }
 
 /** Returns the denial to remember after the store has denied a check that was sent at `sentAt`. */
 export function denialAfter(
   last: CachedDenial | undefined,
-  { remaining, retryAfterMs, resetMs }: Decision,
+  { remaining, maxRemaining, retryAfterMs, resetMs }: Decision,
   needs: number,
   sentAt: number,
   now: number,
 ): CachedDenial {
+  if (last?.refundedAt !== undefined && sentAt < last.refundedAt) return last;
+
   let holdMs = FIRST_HOLD_MS;
   // After its retry time, the last denial is unrelated: requests may have been allowed since.
   if (last !== undefined && sentAt < last.retryAt) {
@@ -63,6 +75,7 @@ export function denialAfter(
   return {
     needs,
     remaining,
+    maxRemaining,
     holdMs,
     until: sentAt + Math.min(retryAfterMs, holdMs),
     retryAt: now + retryAfterMs,
