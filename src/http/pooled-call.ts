@@ -11,6 +11,7 @@ import type { Guard } from './guard.ts';
 import { runGuarded } from './guard.ts';
 import type {
   FailureKind,
+  OpenStream,
   StreamRefusal,
   UpstreamCall,
   UpstreamHandler,
@@ -31,7 +32,7 @@ export interface CallOwner {
   /** The call was aborted before it had a carrier. */
   forget(call: PooledCall): void;
   /** See {@link UpstreamCall.beginStream}. */
-  beginStream(call: PooledCall): StreamRefusal | undefined;
+  beginStream(call: PooledCall, stream: OpenStream): StreamRefusal | undefined;
 }
 
 /** What carries a request to the server: an HTTP/1.1 connection, or a stream of HTTP/2. */
@@ -88,8 +89,8 @@ export class PooledCall implements UpstreamCall {
   readonly #owner: CallOwner;
   carrier: CallCarrier | undefined = undefined;
   isSent = false;
-  /** For the owner: whether the call counts as a WebSocket or event stream. */
-  isStream = false;
+  /** For the owner: the WebSocket or event stream as which the call counts. */
+  stream: OpenStream | undefined = undefined;
   /** Whether the call has ended. */
   over = false;
 
@@ -156,8 +157,8 @@ export class PooledCall implements UpstreamCall {
     if (!this.over && carrier !== undefined) runGuarded(carrier, () => step(carrier));
   }
 
-  beginStream(): StreamRefusal | undefined {
-    return this.#owner.beginStream(this);
+  beginStream(stream: OpenStream): StreamRefusal | undefined {
+    return this.#owner.beginStream(this, stream);
   }
 
   handOver(handler: UpstreamHandler): void {

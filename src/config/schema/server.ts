@@ -69,7 +69,8 @@ export const serverSettings = section(
     maxStreams: integer(
       { min: 1, unset: 'default', examples: [5_000] },
       'Maximum number of WebSockets and event streams that can be open at the same time. ' +
-        'Additional streams get a 503. Default: three quarters of `maxConnections`. With ' +
+        'An additional stream replaces a stream of a much larger client, or gets a 503. ' +
+        'Default: three quarters of `maxConnections`. With ' +
         '`workers`, set it to two to three times the expected number.',
     ),
     maxStreamsPerClient: integer(

@@ -20,6 +20,7 @@ const UPGRADE = 'Connection: Upgrade\r\nUpgrade: websocket\r\n';
 const SWITCHING = `HTTP/1.1 101 Switching Protocols\r\n${UPGRADE}\r\n`;
 const EVENTS = { 'content-type': 'text/event-stream; charset=utf-8' };
 const PAGE = { line: 'GET /', fields: '' };
+const LLM_CALL = { line: 'POST /v1/chat/completions', fields: 'Content-Length: 0\r\n' };
 const WEBSOCKET = { name: 'WebSockets', line: 'GET /socket', fields: UPGRADE, status: 101 };
 const EVENT_STREAM = { name: 'event streams', line: 'GET /events', fields: '', status: 200 };
 
@@ -29,7 +30,7 @@ async function startProxied(t: TestContext, origin: string, options: ProxyOption
   const settings = {
     ...options,
     servers: [origin],
-    trustedProxies: ['127.0.0.1'],
+    trustedProxies: ['127.0.0.1', ...(options.trustedProxies ?? [])],
     upstream: { connectTimeoutMs: 200, ...options.upstream },
     logger: { ...silentLogger, warn: (fields: object) => void warnings.push(fields) },
   };
@@ -154,8 +155,60 @@ for (const kind of [WEBSOCKET, EVENT_STREAM]) {
       assert.equal((await ask(kind, 2)).status, 503);
       assert.equal((await ask(PAGE, 2)).status, 200);
     });
+
+    describe('when one client has most of them, and all are in use', () => {
+      const server = { maxStreams: 20, maxStreamsPerClient: 18 };
+
+      /** Opens 18 streams of the client with this number, and then 2 of another client. */
+      async function fill(t: TestContext, largest: number, trustedProxies: string[] = []) {
+        const closed: string[] = [];
+        const telemetry = { connectionClosed: (reason: string) => void closed.push(reason) };
+        const running = await start(t, { server, telemetry, trustedProxies });
+        const held: RawClient[] = [];
+        for (let i = 0; i < 20; i++) held.push((await running.ask(kind, i < 18 ? largest : 2)).raw);
+        return { ...running, closed, held };
+      }
+
+      test('that client makes room until it has 16', async (t) => {
+        const { ask, held, closed, warnings, event, upstream } = await fill(t, 1);
+        assert.equal((await ask(kind, 3)).status, kind.status);
+        assert.equal((await ask(kind, 3)).status, kind.status);
+
+        for (const index of [0, 1]) {
+          const { error, clientIp, status } = await event(index);
+          assert.deepEqual([error, clientIp, status], ['evicted', '192.0.2.1', kind.status]);
+        }
+        await eventually('two ends', () => held.filter(({ ended }) => ended).length === 2);
+        await eventually('their upstream connections to close', () => upstream.sockets.size === 20);
+        assert.ok(held.every(({ text }) => !text.endsWith('0\r\n\r\n')));
+        assert.equal((await ask(kind, 4)).status, 503);
+        assert.deepEqual(closed, ['largest_client', 'largest_client']);
+        assert.equal(warnings.length, 1);
+        assert.match(JSON.stringify(warnings), /"client":"192\.0\.2\.1"/);
+      });
+
+      test('a trusted proxy that names no client keeps its streams', async (t) => {
+        const { ask, closed } = await fill(t, 1, ['192.0.2.1']);
+        assert.equal((await ask(kind, 3)).status, 503);
+        assert.deepEqual(closed, []);
+      });
+
+      test('no stream ends for a request that does not become a stream', async (t) => {
+        const { ask, closed } = await fill(t, 1);
+        assert.equal((await ask({ line: 'GET /download', fields: UPGRADE }, 3)).status, 200);
+        assert.equal((await ask(LLM_CALL, 3)).status, 200);
+        assert.deepEqual(closed, []);
+      });
+    });
   });
 }
+
+test('the answers of an LLM are never ended to make room', async (t) => {
+  const { ask, events } = await start(t, { server: { maxStreams: 18, maxStreamsPerClient: 18 } });
+  for (let i = 0; i < 18; i++) await ask(LLM_CALL, 1);
+  assert.equal((await ask(EVENT_STREAM, 2)).status, 503);
+  assert.ok(events.every(({ error }) => error !== 'evicted'));
+});
 
 test('headers of a request do not make it a stream', async (t) => {
   const { ask } = await start(t, { server: { maxStreams: 1 } });
@@ -176,8 +229,7 @@ test('the connection of an event stream that has ended is reused', async (t) => 
 test('the answer of an LLM is not thrown away at the limit', async (t) => {
   const { ask } = await start(t, { server: { maxStreams: 1 } });
   await ask(EVENT_STREAM, 1);
-  const call = { line: 'POST /v1/chat/completions', fields: 'Content-Length: 0\r\n' };
-  assert.equal((await ask(call, 2)).status, 200);
+  assert.equal((await ask(LLM_CALL, 2)).status, 200);
 });
 
 test('the event streams on one HTTP/2 connection count for their client', async (t) => {
@@ -220,10 +272,12 @@ test('a WebSocket skips an HTTP/2 server that has free streams, but no connectio
 describe('the default limits', () => {
   const settings = { ...SERVER, maxConnections: 10_000 };
 
+  const openStream = () => ({ kind: 'client', evict: () => {} }) as const;
+
   /** Adds streams until one is refused, and returns their number and the reason. */
   function fill(limits: StreamLimits, clientOf: (index: number) => string) {
     for (let count = 0; ; count++) {
-      const refusal = limits.add(clientOf(count));
+      const refusal = limits.add(clientOf(count), openStream());
       if (refusal !== undefined) return { count, code: refusal.code };
     }
   }
@@ -235,10 +289,18 @@ describe('the default limits', () => {
     assert.deepEqual(withFewFiles, { count: 1_488, code: 'stream_limit' });
   });
 
+  for (const clients of [24, 27, 50]) {
+    test(`give a visitor six streams while ${clients} clients take all that they get`, () => {
+      const limits = new StreamLimits({ ...settings, maxStreams: 1_000 });
+      for (let client = 0; client < clients; client++) fill(limits, () => `${client}`);
+      for (let i = 0; i < 6; i++) assert.equal(limits.add('visitor', openStream()), undefined);
+    });
+  }
+
   test('leave streams to others while ten clients take all that they get', () => {
     const limits = new StreamLimits(settings);
     const counts = Array.from({ length: 10 }, (_, client) => fill(limits, () => `${client}`).count);
     assert.equal(counts[0], 1_500);
-    assert.equal(limits.add('other'), undefined);
+    assert.equal(limits.add('other', openStream()), undefined);
   });
 });
