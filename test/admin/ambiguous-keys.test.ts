@@ -78,6 +78,7 @@ describe('an IP address in a limit that counts by network', () => {
     ] as const) {
       const replies = await Promise.all([
         shop.admin('GET', `${KEYS}/${clientIp}`),
+        shop.admin('POST', '/v1/search', { text: clientIp }),
         shop.admin('POST', '/v1/explain', { url: 'http://a/', clientIp }),
       ]);
       for (const reply of replies) {

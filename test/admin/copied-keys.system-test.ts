@@ -131,7 +131,7 @@ describe('a key with several parts, or a shortened hash', () => {
     assert.equal((await runSluice(['block', 'jwt:groups=a,b', '--admin', admin])).code, 0);
   });
 
-  it('is recognized by its counter if it is hashed as a whole', async () => {
+  it('is recognized by its counter or as a top key if it is hashed as a whole', async () => {
     await using app = await startInProcess(CONFIG);
     const path = '/orders'.repeat(10);
     const send = () => request({ port: app.port, path, headers: { 'x-tenant': 'secret' } });
@@ -143,6 +143,11 @@ describe('a key with several parts, or a shortened hash', () => {
       assert.equal(reply.status, 400);
       assert.match(reply.text(), /several parts.*api.* and path/);
     }
+
+    // `sluice top` lists a key for minutes after the counter of a short window has ended.
+    await callRecord(app, 'DELETE', 'limits/api/keys', hashText(`${HASH},${path}`));
+    assert.equal((await callRecord(app, 'PUT', 'blocked', whole)).status, 400);
+
     await callRecord(app, 'PUT', 'blocked', `header:x-tenant=${HASH}`);
     assert.equal((await send()).status, 403);
   });
