@@ -13,12 +13,12 @@ import type { Ban } from './ban.ts';
 export class RefundedLimits {
   /** The limits that are charged before another limit has decided. */
   readonly #chargedFirst = new WeakSet<Ban>();
-  /** The limits that are checked together with another limit of their strategy. */
+  /** The limits that share a route and a strategy with a limit that has another key. */
   readonly #checkedTogether = new WeakSet<Ban>();
 
   /** Learns the limits of a route, and the order in which their strategies are asked. */
   addRoute(limits: readonly Limit[], strategies: readonly Strategy[]): void {
-    for (const { name, ban, strategy } of limits) {
+    for (const { name, ban, key, strategy } of limits) {
       if (ban === undefined) continue;
 
       for (const other of limits) {
@@ -27,7 +27,10 @@ export class RefundedLimits {
         const isAskedLater = strategies.indexOf(other.strategy) > strategies.indexOf(strategy);
         // Holds decide after all strategies have charged the request.
         if (isAskedLater || (mayHold(other) && isRemote(strategy))) this.#chargedFirst.add(ban);
-        if (other.strategy === strategy) this.#checkedTogether.add(ban);
+        // The counters of one key share a slot, so one call decides on all of them.
+        if (other.strategy === strategy && !key.readsLike(other.key)) {
+          this.#checkedTogether.add(ban);
+        }
       }
     }
   }

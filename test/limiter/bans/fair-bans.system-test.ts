@@ -155,6 +155,11 @@ describe('a denial that waits for refunds', () => {
     assertDeniedButNotBanned(await play(cluster, patient, excess, hangs, later));
   });
 
+  it('does not exist if all limits have the same key, and so the same slot', async () => {
+    const sameKey = { ...limits, other: { rate: '100/1m' } };
+    assert.equal(denialsBeforeBan(await play(cluster, sameKey, excess)), 0);
+  });
+
   it('does not exist with one Redis, which decides on all limits in one call', async () => {
     assert.equal(denialsBeforeBan(await play(ONE_REDIS, limits, excess)), 0);
   });
