@@ -78,7 +78,7 @@ export function readPassword(written: string): ParseResult<string> {
   });
 }
 
-/** Reads the secret that signs messages between instances. */
+/** Reads the secret that encrypts messages between instances. */
 export function readPeerSecret(written: string): ParseResult<string> {
   return refine(readSecretText(written), (secret) => {
     if (secret.length < MIN_SECRET_LENGTH) {

@@ -62,9 +62,10 @@ export const peersSettings = section(
       listOrOne(
         value('secret', { examples: ['${SLUICE_PEER_SECRET}'] }, 'A secret.'),
         { unset: 'none', secret: true, reload: 'immediate' },
-        'Secret of at least 16 characters that authenticates all messages between instances. ' +
-          'To rotate it, write a list: an instance signs with the first secret, and accepts any ' +
-          'secret in the list. Required unless `peers.listen` is a loopback address.',
+        'Secret of at least 16 characters from which instances derive the keys that encrypt ' +
+          'their messages. To rotate it, write a list: an instance encrypts with the first ' +
+          'secret, and accepts any secret in the list. Required unless `peers.listen` is a ' +
+          'loopback address.',
       ),
     ),
     transport: word(
