@@ -46,15 +46,26 @@ export class Replication {
 
   /** Sends the changes since the last call to the backups, and all counters to new backups. */
   sendChanges(): void {
-    for (const partition of this.#options.partitions.all) {
+    const { partitions, protocol } = this.#options;
+    const changesByBackup = new Map<string, Replicate[]>();
+    const newBackups: string[] = [];
+    for (const partition of partitions.all) {
       const { number, state } = partition;
       if (state.name !== 'leading') continue;
       const wanted = this.#wantedBackup(number, state);
-      const needsCopy = wanted !== undefined && wanted !== state.backup?.address;
+      const { backup } = state;
+      if (wanted !== undefined && wanted !== backup?.address) newBackups.push(wanted);
 
-      this.#sendToBackup(partition, state);
-      if (needsCopy) void this.#copyAllTo(wanted);
+      const changes = backup && this.#takeChanges(partition, backup);
+      if (backup === undefined || changes === undefined) continue;
+      const ofBackup = changesByBackup.get(backup.address) ?? [];
+      ofBackup.push(changes);
+      changesByBackup.set(backup.address, ofBackup);
     }
+
+    for (const [address, changes] of changesByBackup)
+      protocol.sendAll(address, 'replicate', changes);
+    for (const address of new Set(newBackups)) void this.#copyAllTo(address);
   }
 
   /** Notes that a peer has started again, and so has lost its copies. */
@@ -76,19 +87,19 @@ export class Replication {
   }
 
   /**
-   * Sends the changes of one partition, also to a backup that is no longer the wanted one. Its
-   * answers to pings still let the leader decide (`confirmation.ts`), and a successor uses its
-   * copy.
+   * Returns the changes of one partition, if it has any. They also go to a backup that is no longer
+   * the wanted one. Its answers to pings still let the leader decide (`confirmation.ts`), and a
+   * successor uses its copy.
    */
-  #sendToBackup({ number, createdAt }: Partition, { backup }: Leading): void {
-    if (backup === undefined) return;
-    const { ledger, protocol } = this.#options;
-    const counters = ledger.takeChanged(number);
-    if (counters.length === 0) return;
+  #takeChanges(
+    { number, createdAt }: Partition,
+    backup: NonNullable<Leading['backup']>,
+  ): Replicate | undefined {
+    const counters = this.#options.ledger.takeChanged(number);
+    if (counters.length === 0) return undefined;
 
     const sequence = backup.nextSequence++;
-    const message = { partition: number, sequence, createdAt, isComplete: true, counters };
-    protocol.send(backup.address, 'replicate', message);
+    return { partition: number, sequence, createdAt, isComplete: true, counters };
   }
 
   /**

@@ -280,6 +280,11 @@ export class Protocol {
     this.#link.send(to, kind, message);
   }
 
+  /** Sends several messages that may be lost, together if they fit. */
+  sendAll<K extends keyof Messages>(to: string, kind: K, messages: readonly Messages[K][]): void {
+    this.#link.sendAll(to, kind, messages);
+  }
+
   /**
    * Sends a message, and resolves with the response.
    * @throws PeerError if the peer does not respond

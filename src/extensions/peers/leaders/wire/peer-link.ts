@@ -23,7 +23,10 @@ export type MessageKind =
 type Body = Json | object;
 type Handler = (from: Peer, body: Json) => Body;
 
-/** The messages of one sharing strategy: a kind and a body, as JSON. */
+/**
+ * The messages of one sharing strategy, as JSON lists: a kind, and a body. A message that needs no
+ * response can have several bodies.
+ */
 export class PeerLink {
   readonly #channel: Channel;
   readonly #handlers = new Map<Json | undefined, Handler>();
@@ -32,10 +35,12 @@ export class PeerLink {
     this.#channel = channel;
 
     const handle = (from: Peer, payload: Uint8Array): Body => {
-      const [kind, body = null] = listOf(parseJson(payload));
+      const [kind, body = null, ...otherBodies] = listOf(parseJson(payload));
       const handler = this.#handlers.get(kind);
       if (handler === undefined) throw new WireError('unknown kind of message');
-      return handler(from, body);
+      const response = handler(from, body);
+      for (const other of otherBodies) handler(from, other);
+      return response;
     };
     channel.receive({
       message: (from, payload) => void handle(from, payload),
@@ -49,6 +54,31 @@ export class PeerLink {
    */
   send(to: string, kind: MessageKind, body: Body): void {
     this.#transmit(to, encode(kind, body));
+  }
+
+  /**
+   * Sends bodies like {@link send}, but in as few messages as possible, because encrypting a
+   * message costs more than handling a small body.
+   */
+  sendAll(to: string, kind: MessageKind, bodies: readonly Body[]): void {
+    const head = JSON.stringify(kind);
+    const emptyBytes = `[${head}]`.length;
+    let parts: string[] = [];
+    let bytes = emptyBytes;
+    const flush = (): void => {
+      if (parts.length > 0) this.#transmit(to, Buffer.from(`[${head},${parts.join(',')}]`));
+      parts = [];
+      bytes = emptyBytes;
+    };
+
+    for (const body of bodies) {
+      const part = JSON.stringify(body);
+      const bytesWithComma = Buffer.byteLength(part) + 1;
+      if (bytes + bytesWithComma > this.#channel.maxPayload) flush();
+      parts.push(part);
+      bytes += bytesWithComma;
+    }
+    flush();
   }
 
   /** Sends like {@link send} and returns true, unless the message is too large for a request. */
