@@ -44,7 +44,11 @@ export function withKeptBurst(
   const lookup = keys().lookUp(name, text, customersOf(config()) ?? []);
   if (bucket === undefined || lookup === undefined) return unchanged;
 
-  const earlierBursts = [...lookup.candidates, ...lookup.withoutRecord]
+  // A record with `unlessInFile` applies only to requests that match no pattern in the file.
+  const replaced = lookup.candidates.filter(
+    ({ origin }) => !value.unlessInFile || origin.kind !== 'override',
+  );
+  const earlierBursts = [...replaced, ...lookup.withoutRecord]
     .map(bucketsOf)
     .filter((earlier) => earlier.length > 0 && refillOf(earlier) <= refillOf(buckets))
     .map(burstOf);

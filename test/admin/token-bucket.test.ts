@@ -79,6 +79,16 @@ describe('an override of a token bucket that sets only a rate', () => {
     assert.equal((await shop.override({ rate: '12/1h' })).counter?.capacity, 60);
   });
 
+  it('does not take the burst of an override in the file that it leaves in force', async () => {
+    await using shop = await start({ overrides: [{ key: 'partner-*', rate: '8/1h', burst: 900 }] });
+    // The path has the hash of the key, which does not reveal whether the pattern matches.
+    const { overridePath } = await shop.quota();
+    const reply = await shop.admin('PUT', overridePath, { rate: '10/1h', unlessInFile: true });
+
+    assert.partialDeepStrictEqual(reply.json(), { burst: 20 });
+    assert.equal((await shop.send()).header('x-ratelimit-limit'), '20');
+  });
+
   it('gets the count of its rate as its burst if that is larger, or if the rate is lower', async () => {
     await using shop = await start();
     for (const count of [100, 1]) {
