@@ -8,8 +8,7 @@
  */
 import type { TokenBucketPolicy } from '../algorithms/token-bucket.ts';
 import { tokenBucket } from '../algorithms/token-bucket.ts';
-import { formatMoney } from '../base/money.ts';
-import { countsMoney, customersOf } from '../config/config.ts';
+import { customersOf } from '../config/config.ts';
 import type { OverrideId, OverrideRecord } from '../customers/records/record.ts';
 import type { Plan } from '../limiter/compiling/plan.ts';
 import type { AdminDeps } from './admin-deps.ts';
@@ -58,12 +57,11 @@ export function withKeptBurst(
   const canKeep = rates.length === 1 && tokenBucket.problem?.({ ...bucket, burst }) === undefined;
   if (canKeep) return { value: { ...value, burst }, warnings: [] };
 
-  const format = countsMoney(limit) ? formatMoney : String;
   const reason =
     rates.length === 1
       ? 'a larger burst cannot be counted exactly with this window'
       : 'with several rates, the count of each rate is its burst';
-  const warning = `the burst falls from ${format(burst)} to ${format(burstOf(buckets))}`;
+  const warning = `the burst falls from ${burst} to ${burstOf(buckets)}`;
   return { value, warnings: [`${warning}, because ${reason}`] };
 }
 

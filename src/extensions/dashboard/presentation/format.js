@@ -91,12 +91,11 @@ export function isBudget(rate) {
 
 /**
  * @param {readonly string[]} rates
- * @param {number} [burst] the size of a token bucket, in the units of its rate
+ * @param {number} [burst] the size of a token bucket
  * @returns {string} 10/1s and 500/1h, or 5/1h (burst 20)
  */
 export function ratesText(rates, burst) {
-  const format = rates.some(isBudget) ? money : count;
-  return rates.join(' and ') + (burst === undefined ? '' : ` (burst ${format(burst)})`);
+  return rates.join(' and ') + (burst === undefined ? '' : ` (burst ${count(burst)})`);
 }
 
 /**
