@@ -23,6 +23,7 @@ import { RawClient } from '../../support/clients/raw-http.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
 import type { ProxyOptions } from '../../support/instances/proxy.ts';
 import { startProxyOnly } from '../../support/instances/proxy.ts';
+import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { limitSet } from '../../support/stand-ins/limit-set.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -695,4 +696,48 @@ describe('the usage is not lost', () => {
     await stopped;
     assert.equal(unitsIn(await setup.logged()), USAGE.total_tokens);
   });
+});
+
+describe('a call whose connection has to make room', { skip: withoutSecondLoopback }, () => {
+  /** The smallest number of connections of which a client can lose one. */
+  const CALLS = 17;
+  /** Without a maximum, the calls would wait for each other's reservations. */
+  const body = JSON.stringify({ ...STREAMED_CALL, max_tokens: 10_000 });
+
+  for (const hasBegun of [false, true]) {
+    it(`is charged its usage ${hasBegun ? 'during' : 'before'} the response`, async (t) => {
+      const server = { maxConnections: CALLS, maxConnectionsPerClient: CALLS };
+      const setup = await start(t, { config: { server } });
+      const clients: RawClient[] = [];
+      for (let i = 0; i < CALLS; i++) {
+        const arrived = setup.nextCall();
+        const client = await RawClient.open(t, setup.app.port);
+        client.send(String(formatRequest({ ...setup.post, body })));
+        clients.push(client);
+        const call = await arrived;
+        if (!hasBegun) continue;
+        call.stream();
+        await client.until((text) => text.includes('word'));
+      }
+
+      const visitor = await RawClient.open(t, setup.app.port, '127.0.0.2');
+      const evicted = await eventually('a reset', () =>
+        setup.calls.find((_, index) => clients[index]?.failed),
+      );
+      visitor.socket.destroy();
+      (hasBegun ? evicted.response : evicted.stream()).end(ENDING);
+
+      const line = await setup.logged('evicted');
+      assert.deepEqual([unitsIn(line), estimatedUnitsIn(line)], [USAGE.total_tokens, 0]);
+      assert.match(String(line['cause']), /make room for another client/);
+
+      for (const call of setup.calls.filter((each) => each !== evicted))
+        (hasBegun ? call.response : call.stream()).end(ENDING);
+      await eventually('the charges of all calls', async () => {
+        const reply = await setup.admin('/v1/limits/tokens/keys/global');
+        const { counters } = reply.json() as { counters: { remaining: number }[] };
+        return counters[0]?.remaining === QUOTA - CALLS * USAGE.total_tokens;
+      });
+    });
+  }
 });
