@@ -21,6 +21,11 @@ export class PostponedCorrections {
     return this.#byCounter.has(counter);
   }
 
+  /** Returns the number of corrections of a counter. */
+  countOf(counter: string): number {
+    return this.#byCounter.get(counter)?.length ?? 0;
+  }
+
   /** Returns the counters that have corrections now. */
   counters(): string[] {
     return [...this.#byCounter.keys()];
