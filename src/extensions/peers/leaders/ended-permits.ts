@@ -27,14 +27,24 @@ const MAX_HOLDERS = 2_048;
 export class EndedPermits {
   /** By the prefix of the holder's permits. */
   readonly #holders = new BoundedCache<string, Holder>(MAX_HOLDERS);
+  /** The permits that were searched since the last {@link learn}. A merge creates another map. */
+  #searched = new WeakSet<PermitEnds>();
 
   /** Notes that all permits up to `lastSerial` have ended, except for the running ones. */
   learn({ prefix, lastSerial, serials }: RunningPermits): void {
     this.#holders.set(prefix, { lastSerial, running: new Set(serials) });
+    this.#searched = new WeakSet();
   }
 
-  /** Removes the permits that are known to have ended. Returns whether there were any. */
+  /**
+   * Removes the permits that are known to have ended. Returns whether there were any. A search of
+   * 1,000 permits takes 0.3 ms, and a full counter denies many requests, so the search is only
+   * repeated after the next heartbeat.
+   */
   removeFrom(permits: PermitEnds): boolean {
+    if (this.#searched.has(permits)) return false;
+    this.#searched.add(permits);
+
     const sizeBefore = permits.size;
     for (const permit of permits.keys()) {
       const { prefix, serial } = splitPermitName(permit);
