@@ -219,6 +219,23 @@ describe('a TLS listener', () => {
     assert.equal((await handshake(t, port)).getPeerCertificate().subject.CN, 'new');
   });
 
+  it('checks client certificates on every site, also in a session of another site', async (t) => {
+    const site = await files.issueRsa('b', 'DNS:b.test');
+    const alice = await files.issue('alice', 'DNS:alice.test');
+    const own = { cert: readFileSync(alice.cert), key: readFileSync(alice.key) };
+    const { port } = await start(t, { tls: tlsWith([files, site], { clientCa: ca }) });
+    const client = { servername: 'b.test', maxVersion: 'TLSv1.2' } as const;
+
+    assert.equal((await get(port, { ...client, ...own })).status, 200);
+    assert.equal((await get(port, client)).status, 403);
+    const anonymous = await handshake(t, port, { maxVersion: 'TLSv1.2' });
+    const resuming = { ...client, session: anonymous.getSession() };
+    assert.equal((await get(port, resuming)).status, 403);
+
+    const http2 = await handshake(t, port, { ...client, ...own, ALPNProtocols: ['h2'] });
+    assert.equal(http2.alpnProtocol, 'h2');
+  });
+
   it('uses the current ticket keys for every site', async (t) => {
     const others = [await files.issue('a', 'DNS:a.test'), await files.issueRsa('b', 'DNS:b.test')];
     const tls = tlsWith([files, ...others]);
