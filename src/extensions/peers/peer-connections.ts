@@ -30,6 +30,7 @@ export type OwnedMembership = Membership &
     | 'arePingsUnanswered'
     | 'fleetSize'
     | 'silentSeeds'
+    | 'hasUntriedSeed'
     | 'seedsWithOtherFormat'
     | 'stop'
   >;

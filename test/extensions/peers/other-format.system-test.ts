@@ -38,6 +38,8 @@ interface OldPeer extends Disposable {
   connections: number;
   /** While this is set, the peer closes connections without a response. */
   isSilent: boolean;
+  /** The time until the peer responds. */
+  delayMs: number;
   stop(): void;
 }
 
@@ -47,7 +49,8 @@ async function startOldPeer(): Promise<OldPeer> {
   const server = createServer((socket) => {
     peer.connections++;
     socket.on('error', () => {});
-    socket.once('data', () => (peer.isSilent ? socket.end() : socket.end(refusal)));
+    const respond = (): void => void (peer.isSilent ? socket.end() : socket.end(refusal));
+    socket.once('data', () => setTimeout(respond, peer.delayMs));
   });
   await once(server.listen(0, '127.0.0.1'), 'listening');
 
@@ -56,6 +59,7 @@ async function startOldPeer(): Promise<OldPeer> {
     address: `127.0.0.1:${(server.address() as AddressInfo).port}`,
     connections: 0,
     isSilent: false,
+    delayMs: 0,
     stop,
     [Symbol.dispose]: stop,
   };
@@ -159,13 +163,15 @@ describe('a new instance beside peers with another message format', { concurrenc
 
   it('stays unready beside a new instance that has not met these peers', async () => {
     using old = await startOldPeer();
+    // The empty sync with the other new instance is complete before the refusal arrives.
+    old.delayMs = 300;
     const address = await freeAddress();
     await using _first = await startInProcess(await configWith([address], address));
     await using second = await startInProcess({
       ...(await configWith([address, old.address])),
       startupTimeout: '1h',
     });
-    await eventually('it waits', () => assertWaits(second).then(() => true));
+    await assertWaits(second);
   });
 
   it('is ready if its data directory has records, and logs the mixed fleet', async () => {

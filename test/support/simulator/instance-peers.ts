@@ -41,6 +41,9 @@ class FixedMembership implements OwnedMembership {
   silentSeeds(): readonly string[] {
     return [];
   }
+  hasUntriedSeed(): boolean {
+    return false;
+  }
   seedsWithOtherFormat(): readonly string[] {
     return [];
   }

@@ -108,6 +108,11 @@ export class Join {
     return this.#undecided.size;
   }
 
+  /** Returns whether an undecided seed has yet to get its first request, or to respond to it. */
+  hasUntriedSeed(): boolean {
+    return this.countUndecided() > 0 && this.#undecided.values().some(({ isTried }) => !isTried);
+  }
+
   /**
    * Returns the seeds that have neither responded nor refused, even if they are forgotten as
    * members. A seed that has been a running member is left out, because its state says more.

@@ -180,6 +180,11 @@ export class Swim implements Membership {
     return this.#join.silentSeeds();
   }
 
+  /** See {@link Join.hasUntriedSeed}. */
+  hasUntriedSeed(): boolean {
+    return this.#join.hasUntriedSeed();
+  }
+
   /** See {@link Join.seedsWithOtherFormat}. */
   seedsWithOtherFormat(): readonly string[] {
     return this.#join.seedsWithOtherFormat();
