@@ -81,6 +81,22 @@ const OVERRIDES: Content = {
   checkNextMonth: (sluice) => sluice.assertLeft('/overrides', 'raised', 1),
 };
 
+const YIELDING_BY_PATH = {
+  '/v1/limits/yielding/overrides/partner-ada': { rate: '3/30d', unlessInFile: true },
+  '/v1/limits/yielding/overrides/visitor-bob': { rate: '3/30d', unlessInFile: true },
+};
+
+const YIELDING_OVERRIDES: Content = {
+  name: 'overrides with unlessInFile',
+  limits: { yielding: { key, rate: '1/30d', overrides: [{ key: 'partner-*', rate: '2/30d' }] } },
+  write: (sluice) => putAll(sluice, YIELDING_BY_PATH),
+  async check(sluice) {
+    await assertAll(sluice, YIELDING_BY_PATH);
+    await sluice.assertLeft('/yielding', 'partner-ada', 2);
+    await sluice.assertLeft('/yielding', 'visitor-bob', 3);
+  },
+};
+
 const BLOCKS_BY_PATH = {
   [`/v1/blocked/${key}=leaked`]: { reason: 'leaked key' },
   [`/v1/blocked/${key}=unpaid`]: { expires },
@@ -132,6 +148,7 @@ export const RECORDS_IN_BACKUP: readonly Content[] = [
   EXPIRING_CUSTOMER,
   REMOVED_CUSTOMER,
   OVERRIDES,
+  YIELDING_OVERRIDES,
   BLOCKS,
   EXEMPTION,
 ];
