@@ -19,17 +19,13 @@ import type { Linked } from '../base/active-list.ts';
 import { ActiveList } from '../base/active-list.ts';
 import type { Clock, Timer } from '../base/clock.ts';
 import type { TcpId, TcpState } from '../base/network/tcp-table.ts';
-import { readTcpStates, tcpIdOf } from '../base/network/tcp-table.ts';
+import { isUnanswered, readTcpStates, tcpIdOf } from '../base/network/tcp-table.ts';
 import type { Steps } from '../base/steps.ts';
 import { guardOf, runGuarded } from './guard.ts';
 
 const TICK_MS = 1_000;
 /** With one tick, and 2 s for a retry that cannot connect, a request ends within 15 s. */
 const SILENT_MS = 10_000;
-/** In a local network, the fifth retransmission is sent after more than 6 s. */
-const LOST_RETRANSMISSIONS = 5;
-/** A distant host gets fewer retransmissions in that time, and their timeout then reaches this. */
-const LOST_TIMEOUT_MS = 6_400;
 /** The steps of a lookup in one iteration of the event loop, which take about 2 ms together. */
 const STEPS_PER_ITERATION = 30;
 
@@ -172,7 +168,7 @@ function settle(candidate: Candidate, state: TcpState | undefined, now: number):
 /** @param isHostAnswering whether another connection to the same address and port is intact */
 function isLost(
   { socket, dueAt }: WatchedConnection,
-  { retransmissions, retransmissionTimeoutMs }: TcpState,
+  state: TcpState,
   isHostAnswering: boolean,
   now: number,
 ): boolean {
@@ -180,5 +176,5 @@ function isLost(
   // If its accept queue fills up during a handshake, a living host drops the packets of that new
   // connection until it has room.
   if (isHostAnswering && socket.bytesRead === 0) return false;
-  return retransmissions >= LOST_RETRANSMISSIONS || retransmissionTimeoutMs >= LOST_TIMEOUT_MS;
+  return isUnanswered(state);
 }

@@ -40,6 +40,22 @@ const MS_PER_TICK = 10;
  */
 const LINE = /:(\w{4} \w+:\w{4}) \w\w (\w{8}):\w+ \w+:\w+ (\w{8}) +\d+ +(\d+) \d+ \d+ \w+ (\d+)/g;
 
+/** In a local network, the fifth retransmission is sent after more than 6 s. */
+const LOST_RETRANSMISSIONS = 5;
+/** A distant host gets fewer retransmissions in that time, and their timeout then reaches this. */
+const LOST_TIMEOUT_MS = 6_400;
+/**
+ * The timeout alone proves nothing. If a living host runs out of buffer and takes back its window,
+ * the timeout keeps doubling, while the count stays where an earlier loss of packets has left it.
+ */
+const MIN_LOST_RETRANSMISSIONS = 3;
+
+/** Whether the remote host has left all retransmissions unanswered for about 6 s or more. */
+export function isUnanswered({ retransmissions, retransmissionTimeoutMs }: TcpState): boolean {
+  if (retransmissions >= LOST_RETRANSMISSIONS) return true;
+  return retransmissions >= MIN_LOST_RETRANSMISSIONS && retransmissionTimeoutMs >= LOST_TIMEOUT_MS;
+}
+
 /** Returns the ID of a socket, or undefined if it is not a connected TCP socket. */
 export function tcpIdOf({ localPort, remoteAddress, remotePort }: Socket): TcpId | undefined {
   if (localPort === undefined || remotePort === undefined) return undefined;

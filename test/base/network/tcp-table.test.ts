@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
-import { readTcpStates, tcpIdOf } from '../../../src/base/network/tcp-table.ts';
+import { isUnanswered, readTcpStates, tcpIdOf } from '../../../src/base/network/tcp-table.ts';
 import { runAtOnce } from '../../../src/base/steps.ts';
 import { startRawUpstream } from '../../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -37,6 +37,19 @@ test('a server that does not read leaves bytes unacknowledged', { skip }, async 
     return state !== undefined && state.unacknowledgedBytes > 0 && state.retransmissions === 0;
   });
 });
+
+for (const [host, retransmissions, retransmissionTimeoutMs, expected] of [
+  ['a dead host nearby', 5, 6_400, true],
+  ['a dead host far away', 3, 7_200, true],
+  ['a host behind a break of three seconds', 4, 3_200, false],
+  // Linux showed this 10 s after a break of 0.3 s, while the server did not read an upload.
+  ['a living host that has taken back its window', 2, 6_650, false],
+] as const) {
+  test(`the retransmissions to ${host} count as ${expected ? 'un' : ''}answered`, () => {
+    const state = { retransmissions, retransmissionTimeoutMs };
+    assert.equal(isUnanswered({ ...state, unacknowledgedBytes: 1, unansweredProbes: 0 }), expected);
+  });
+}
 
 test('a system without the table has no states', () => {
   const id = { file: '/missing/tcp', remote: '0100007F:0050', connection: '0400 0100007F:0050' };
