@@ -1,5 +1,7 @@
 /** A blocked address gets its 403 before Sluice does expensive work for it. */
 import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
 import type { Fields } from '../support/clients/http.ts';
@@ -7,6 +9,7 @@ import { request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
 import { withoutSecondLoopback } from '../support/machine/machine.ts';
+import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { echo, startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { change } from './revocation-setup.ts';
@@ -43,6 +46,14 @@ test('the path of a blocked address or network is not read to its end', async (t
   assert.equal((await get(VISITOR, COMPLEX_PATH)).status, 400);
   for (const client of [BLOCKED, '198.51.100.7'])
     assert.equal((await get(client, COMPLEX_PATH)).status, 403);
+});
+
+test('the path of an address that a file blocks is not read to its end', async (t) => {
+  const file = join(temporaryFolder('block'), 'block.txt');
+  await writeFile(file, `${BLOCKED}\n`);
+  const { get } = await start(t, { block: [{ file }] });
+  assert.equal((await get(VISITOR, COMPLEX_PATH)).status, 400);
+  assert.equal((await get(BLOCKED, COMPLEX_PATH)).status, 403);
 });
 
 test('the credentials in a large header of a blocked address are not read', async (t) => {
