@@ -1,6 +1,6 @@
 /**
  * Requests to a host that drops all packets end long before `timeout`, and those to a host that is
- * only busy go on. The kernel supplies the evidence, so these tests take 20 seconds of real time.
+ * only busy go on. The kernel supplies the evidence, so these tests take 25 seconds of real time.
  * The file runs itself again in a network namespace, in which it may change the firewall.
  */
 import assert from 'node:assert/strict';
@@ -175,6 +175,18 @@ function testDeadHosts(): void {
     powerOff(dying.port);
     client.send('x'.repeat(8_000_000));
     await client.until((text) => text.startsWith('HTTP/1.1 502'));
+    assert.match((await event(0)).upstreamError?.cause ?? '', NO_ACKNOWLEDGMENT);
+  });
+
+  test('a connection that a lookup has found intact is watched again when it sends', async (t) => {
+    const dying = await startServer(t, (message) => message.resume());
+    const { port, event } = await startGateway(t, [dying.url]);
+    const client = await RawClient.open(t, port);
+    client.send(`POST / HTTP/1.1\r\nHost: h\r\nContent-Length: 9000000\r\n\r\nx`);
+    await eventually('the request', () => dying.requests === 1);
+    await outlastDeadHost(t);
+    powerOff(dying.port);
+    client.send('x');
     assert.match((await event(0)).upstreamError?.cause ?? '', NO_ACKNOWLEDGMENT);
   });
 
