@@ -174,6 +174,21 @@ describe('a denial that waits for refunds', () => {
     assertDeniedButNotBanned(played.slice(paced.length + whileBanned.length));
   });
 
+  it('is confirmed again after a reset of a key that was not banned yet', async () => {
+    const banning = { rate: '20/1m', ban: { ...BAN, after: 5 } };
+    const other = { ...limits.other, rate: '5/100ms' };
+    const paced = requests(START_AT, 21, 30, toFirst);
+    const reset = {
+      at: START_AT + 2_500,
+      do: 'reset',
+      on: 0,
+      limit: 'banning',
+      client: 0,
+    } as const;
+    const burst = requests(START_AT + 6_000, 60, 0, toFirst);
+    assertDeniedButNotBanned(await play(cluster, { banning, other }, paced, [reset], burst, later));
+  });
+
   it('starts no ban if the counter cannot be read', async () => {
     const hangs = [0, 1, 2].map(
       (node) => ({ at: START_AT + 50, do: 'redis hangs', node, ms: 2_000 }) as const,

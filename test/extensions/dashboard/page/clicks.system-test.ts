@@ -140,6 +140,20 @@ describe('clicks and keys on the dashboard', () => {
     });
   }
 
+  it('press a button once while Enter is held', async () => {
+    await using app = await startInProcess(withLimit());
+    await send(app, 'ada');
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
+    const { page } = watched;
+    await search(page, 'ada');
+    await page.press('#search-matches button', 'Enter');
+    await page.evaluate('presses = 0; addEventListener("click", () => presses++)');
+
+    await page.focus('#client-reset');
+    for (let i = 0; i < 3; i++) await page.keyboard.down('Enter');
+    assert.equal(await page.evaluate('presses'), 1);
+  });
+
   it('return the focus to a search result that a change has refreshed', async () => {
     await using app = await startInProcess(withLimit());
     await send(app, 'ada');
