@@ -14,9 +14,10 @@ const REFUSED_REFUNDS = 200;
 /** The queue retries every 200 ms, so this is the time of one attempt. */
 const ONE_ATTEMPT_MS = 390;
 
-it('refunds that a node refuses are tried once per retry, and hold up no other node', async () => {
+/** Returns a queue whose nodes are down, and the counters of the corrections that it sends. */
+function startQueue() {
   const clock = new VirtualClock();
-  let phase: Phase = 'down';
+  const nodes: { phase: Phase } = { phase: 'down' };
   const sent: string[] = [];
   const store = {
     slotOf: (counter: string) => (counter === 'refused' ? 0 : 1),
@@ -31,21 +32,40 @@ it('refunds that a node refuses are tried once per retry, and hold up no other n
     clock,
     store,
     timeoutMs: 250,
-    nodes: { phaseOf: () => phase },
+    nodes: { phaseOf: () => nodes.phase },
     uncertain: { report: () => {} },
     isHeld: () => false,
     liveProcesses: () => 1,
   } as unknown as SettleQueueOptions);
+  return { clock, nodes, sent, queue };
+}
 
+it('refunds that a node refuses are tried once per retry, and hold up no other node', async () => {
+  const { clock, nodes, sent, queue } = startQueue();
   for (let i = 0; i < REFUSED_REFUNDS; i++)
     queue.refund({ counter: 'refused', policy: POLICY }, 1, 0);
   queue.refund({ counter: 'accepted', policy: POLICY }, 1, 0);
   for (let ms = 0; ms < ONE_ATTEMPT_MS; ms++) {
     clock.advance(1);
     await setImmediate();
-    phase = 'serving';
+    nodes.phase = 'serving';
   }
 
   const countOf = (counter: string): number => sent.filter((each) => each === counter).length;
   assert.deepEqual([countOf('refused'), countOf('accepted')], [REFUSED_REFUNDS, 1]);
+});
+
+it('the refunds of a counter that is about to be restored do not wait for a round', () => {
+  const { nodes, sent, queue } = startQueue();
+  const restored = { counter: 'restored', policy: POLICY };
+  const other = { counter: 'other', policy: POLICY };
+  queue.refund(other, 1, 0);
+  queue.refund(restored, 1, 0);
+  queue.flushFor([]);
+  assert.ok(queue.hasPostponed(restored));
+
+  nodes.phase = 'restoring';
+  queue.flushFor([restored]);
+  assert.deepEqual(sent, ['restored']);
+  assert.ok(queue.hasPostponed(other));
 });

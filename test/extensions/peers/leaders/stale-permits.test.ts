@@ -20,20 +20,25 @@ function requestsAt(at: number, ms: number, shift = 0): RequestEvent[] {
   });
 }
 
-/** Returns how many of the requests from `JUDGED_AT` on are allowed. */
-async function allowedAtTheEnd(sharing: string, events: readonly (RequestEvent | Disturbance)[]) {
+/** Returns how many of the last requests, one of each client, are allowed. */
+async function allowedAtTheEnd(
+  sharing: string,
+  events: readonly (RequestEvent | Disturbance)[],
+  delayMs = 0.2,
+) {
   const { requests, problems } = await playHistory({
     seed: 1,
     instances: INSTANCES,
     nodes: 0,
-    peers: { settings: {}, loss: 0 },
-    delays: { minMs: 0.2, maxMs: 0.4, slowShare: 0, slowMs: 0 },
+    peers: { settings: { timeout: '250ms' }, loss: 0 },
+    delays: { minMs: delayMs, maxMs: 2 * delayMs, slowShare: 0, slowMs: 0 },
     limits: { limit: { algorithm: 'concurrency', max: 1, sharing } },
     events: events.toSorted((a, b) => a.at - b.at),
     restMs: 200,
   });
   assert.deepEqual([...problems], []);
-  return requests.slice(-CLIENTS).filter(isAllowed).length;
+  const lastByClient = new Map(requests.map((request) => [request.client, request]));
+  return [...lastByClient.values()].filter(isAllowed).length;
 }
 
 for (const sharing of ['random-leaders', 'leader']) {
@@ -55,6 +60,17 @@ for (const sharing of ['random-leaders', 'leader']) {
     it('requests that outlast a split keep their permits', async () => {
       const events = [...requestsAt(FAILS_AT - 500, 20_000), SPLIT, ...judged];
       assert.equal(await allowedAtTheEnd(sharing, events), 0);
+    });
+
+    it('a permit that is granted while a heartbeat is on its way still counts', async () => {
+      // The first requests end, so that the instances list their permits. The next requests begin
+      // at all moments between two heartbeats.
+      const running = requestsAt(FAILS_AT, 2_000).map((request) => {
+        return { ...request, at: request.at + 35 * request.client };
+      });
+      const tooMany = running.map((request) => ({ ...request, at: request.at + 200 }));
+      const events = [...requestsAt(FAILS_AT - 1_000, 100), ...running, ...tooMany];
+      assert.equal(await allowedAtTheEnd(sharing, events, 30), 0);
     });
 
     it("a backup's copy does not bring back permits that were released before a crash", async () => {
