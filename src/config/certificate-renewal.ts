@@ -1,6 +1,6 @@
 /**
  * Reads the certificates, keys and authorities of a loaded configuration again, without its file.
- * Certificates expire, so they must not wait until somebody corrects an error elsewhere.
+ * Certificates expire, so they must not wait until an operator corrects an error elsewhere.
  *
  * A changed file passes the same checks as at the start. Each pair of certificate and key, and each
  * file of authorities, is renewed on its own: if it is invalid or half written, its last content

@@ -2,8 +2,8 @@
  * Ends the connections to an upstream whose host has died, for example in a power failure.
  *
  * Silence proves nothing, because a healthy server may need minutes for one response. A new
- * connection is no test either: a busy server with a full accept queue ignores it, and the test
- * itself takes a place in that queue. But the kernel of a living host acknowledges what it gets on
+ * connection proves nothing either: a busy server with a full accept queue ignores it, and the
+ * probe takes a place in that queue. But the kernel of a living host acknowledges what it gets on
  * an open connection, whatever its application does. So the evidence comes from each connection:
  *
  * - If all data is acknowledged, TCP keep-alive notices the death (see `upstream-socket.ts`).

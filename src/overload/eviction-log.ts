@@ -1,4 +1,4 @@
-/** Tells the operator that the largest client loses connections or streams to other clients. */
+/** Logs that the largest client loses connections or streams to other clients. */
 import type { Clock } from '../base/clock.ts';
 import { LogThrottle } from '../base/log-throttle.ts';
 import type { Logger } from '../base/logger.ts';

@@ -181,7 +181,7 @@ export class ClientConnection implements Guard {
   }
 
   /**
-   * Counts the connection anew after its PROXY header, because the peer is a proxy that uses it for
+   * Recounts the connection after its PROXY header, because the peer is a proxy that uses it for
    * one client only.
    * @param address in canonical form. It is the proxy's own address if the header names no client
    */

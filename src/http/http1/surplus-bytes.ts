@@ -1,4 +1,4 @@
-/** Tells the harmless bytes behind a response from those that can become another response. */
+/** Distinguishes harmless bytes behind a response from bytes that can become another response. */
 import type { Buffer } from 'node:buffer';
 
 /** Enough for some line breaks and the start of a status line. */

@@ -17,8 +17,8 @@
  * sides know and that is not sent.
  *
  * HKDF does not make a weak secret strong: an attacker who has captured one message can guess
- * offline, so the secret should be 16 random bytes or more. There is no forward secrecy: whoever
- * learns a secret can read the messages that were recorded while it was in use.
+ * offline, so the secret should be 16 random bytes or more. There is no forward secrecy: a leaked
+ * secret decrypts the messages that were recorded while it was in use.
  */
 import assert from 'node:assert/strict';
 import type { KeyObject } from 'node:crypto';

@@ -1,9 +1,9 @@
 /**
- * Marks the denials of counters that a failure may have left too high, so that they ban nobody.
+ * Marks the denials of counters that a failure may have left too high, so that they start no ban.
  *
  * After a failure, instances restore lost counters, and deliver the units that they have allowed
  * meanwhile. A call that has timed out may run late. Such units can count from a later time than
- * their requests, and nobody knows by how much. Until they have expired, the whole limit may really
+ * their requests, by an unknown amount. Until they have expired, the whole limit may really
  * be left. A calendar period is exempt: it is so long that late units rarely miss it.
  */
 import type { WindowedPolicy } from '../../../algorithms/policy.ts';

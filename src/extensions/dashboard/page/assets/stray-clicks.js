@@ -17,7 +17,7 @@ const SLOP_PIXELS = 10;
  */
 let disturbance;
 /**
- * The guarded button that was clicked last. Another click on it is no surprise.
+ * The guarded button that was clicked last. Another click on it is intended.
  * @type {Element | null}
  */
 let clicked = null;
