@@ -218,7 +218,12 @@ describe('the ID of a client', () => {
 
       if (client.shown.startsWith('sha256=')) {
         assert.deepEqual(await search(client.shown, limit), [[listed, 0]]);
-        assert.deepEqual(await search(client.shown.slice(0, -1), limit), []);
+        const shortened = { text: client.shown.slice(0, -1), limit };
+        assert.equal(
+          (await call<SearchResult>('POST', '/v1/search', shortened)).selected,
+          undefined,
+        );
+        assert.deepEqual(await search(`${shortened.text}-`, limit), []);
         assert.ok(!app.stdout().includes(client.value), 'the log hides the value');
       }
     });
