@@ -27,7 +27,8 @@ async function probe({ adminPort }: Instance): Promise<number> {
 
 async function addCustomer({ adminPort }: Instance, key: string): Promise<void> {
   const headers = { 'Content-Type': 'application/json' };
-  const path = `/v1/customers/${key}`;
+  // Without its records, an instance accepts only a key with a source, which cannot be a label.
+  const path = `/v1/customers/header:x-api-key=${key}`;
   await eventually('the customer is stored', async () => {
     const reply = await request({ port: adminPort, method: 'PUT', path, headers, body: '{}' });
     return reply.status === 200;
