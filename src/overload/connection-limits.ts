@@ -105,7 +105,8 @@ export class OpenConnection implements IdleMember<OpenConnection> {
 
   /** Marks the connection as busy with a request. */
   begin(): void {
-    this.#limits.markBusy(this);
+    this.idleIn?.remove(this);
+    this.idleIn = undefined;
   }
 
   /** Marks the connection as idle, because its request is over. */
@@ -185,12 +186,6 @@ export class ConnectionLimits {
     connection.idleIn.add(connection);
   }
 
-  /** Takes a connection out of its list, if it is idle. */
-  markBusy(connection: OpenConnection): void {
-    connection.idleIn?.remove(connection);
-    connection.idleIn = undefined;
-  }
-
   /** Stops counting a connection. Further calls do nothing. */
   remove(connection: OpenConnection): void {
     if (!connection.open) return;
@@ -200,7 +195,8 @@ export class ConnectionLimits {
       return;
     }
 
-    this.markBusy(connection);
+    // A busy connection is in no list of idle connections.
+    connection.begin();
     this.#size--;
     if (connection.client !== undefined) this.#holdings.delete(connection.client, connection);
   }

@@ -19,23 +19,19 @@ const MAX_CHEAP_FIELDS_LENGTH = 1_024;
 /** Matches what a cut has left of an escape. */
 const PARTIAL_ESCAPE = /%.?$/;
 
-/** Returns the refused caller of a large request whose address is blocked, or else `undefined`. */
-export function blockedCallerOf(
-  received: ClientRequest,
-  clientIp: string,
-  snapshot: RoutingSnapshot,
-): Caller | undefined {
-  if (!isLarge(received)) return undefined;
-
+/** Returns the refused caller if the address is blocked, or else `undefined`. */
+export function blockedCallerOf(clientIp: string, snapshot: RoutingSnapshot): Caller | undefined {
   const block = snapshot.blockOfAddress(clientIp);
   return block && refusedCaller(block);
 }
 
-function isLarge({ target, head }: ClientRequest): boolean {
+/** Whether reading the request could be expensive, so that its address is checked first. */
+export function isLarge({ target, head }: ClientRequest): boolean {
   if (target.length > MAX_UNCHECKED_LENGTH) return true;
 
   let length = 0;
-  for (const text of head.raw) length += text.length;
+  // An iterator would allocate for each field of each request.
+  for (let i = 0; i < head.raw.length; i++) length += head.raw[i]?.length ?? 0;
   return length > MAX_CHEAP_FIELDS_LENGTH;
 }
 

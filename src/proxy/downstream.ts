@@ -15,7 +15,7 @@ import type { HttpError } from '../http/problems/http-errors.ts';
 import type { BodyClaim } from '../overload/body-memory.ts';
 import type { NeededBody } from '../request/body/request-fields.ts';
 import { NormalizedRequest } from '../request/normalized-request.ts';
-import { blockedCallerOf, shortened } from './blocked-address.ts';
+import { blockedCallerOf, isLarge, shortened } from './blocked-address.ts';
 import { RequestBody } from './forwarding/request-body.ts';
 import { LimiterWait } from './limiter-wait.ts';
 import { RequestId } from './request-id.ts';
@@ -95,7 +95,7 @@ export class Downstream {
     const { trustedProxies } = router;
     const isPeerTrusted = client.trustedBy(trustedProxies.addresses);
     const clientIp = isPeerTrusted ? trustedProxies.clientOf(peer, received.head) : peer;
-    this.blockedCaller = blockedCallerOf(received, clientIp, snapshot);
+    this.blockedCaller = isLarge(received) ? blockedCallerOf(clientIp, snapshot) : undefined;
     const read = this.blockedCaller === undefined ? received : shortened(received);
     this.request = new NormalizedRequest(read, clientIp, client.certificate?.subject);
     this.request.isPeerTrusted = isPeerTrusted;

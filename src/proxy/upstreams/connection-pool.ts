@@ -39,6 +39,8 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
   readonly errors: ErrorLog;
   readonly lastHead: LastHead = { text: '', head: undefined };
   readonly heldWrites: HeldWrites;
+  /** Whether a connection without a session may carry more than one request. */
+  sharesConnections = true;
   readonly #origin: Origin;
   readonly #options: UpstreamClientOptions;
   readonly #deps: PoolDeps;
@@ -73,14 +75,10 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     return this.#shares.hasRoomFor(client, isUpgrade);
   }
 
-  /** Whether a connection without a session may carry more than one request. */
-  get sharesConnections(): boolean {
-    return this.#options.keepAlive && !this.#deps.sharing.isPaused;
-  }
-
   /** Stops sharing connections, and closes those that wait for the request of any client. */
   receivedSurplus(): void {
     if (this.#deps.sharing.pause()) this.#deps.onSharingPaused();
+    this.sharesConnections = false;
     for (const idle of this.#idle) if (idle.session === undefined) idle.close();
   }
 
@@ -129,6 +127,8 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
 
   /** Sends a request that has a slot on an idle connection or a new one. */
   start(call: PooledCall): void {
+    // Another address of the name may have paused the sharing, or the pause may have ended.
+    this.sharesConnections = this.#options.keepAlive && !this.#deps.sharing.isPaused;
     const idle = this.#takeIdleFor(call.request);
     if (idle !== undefined) {
       idle.holder = call;
@@ -160,7 +160,6 @@ export class ConnectionPool implements UpstreamClient, Http1ConnectionOwner {
     const authenticated = this.#hasSessions ? this.#takeIdle(request.session) : undefined;
     if (authenticated !== undefined) return authenticated;
 
-    // Another address of the name may have paused the sharing.
     if (!this.sharesConnections) return undefined;
     if (this.#silentCloses.areExpected && !isRepeatable(request)) return undefined;
     return this.#takeIdle(undefined);

@@ -107,6 +107,10 @@ export class Upstream {
     client: string,
     isUpgrade: boolean,
   ): UpstreamServer | undefined {
+    // Fast path: a single server gets every request, whatever its health and its load.
+    const onlyEntry = this.entries.length === 1 ? this.entries[0] : undefined;
+    if (onlyEntry?.servers.length === 1) return onlyEntry.servers[0];
+
     const free = this.#nextWithRoom(now, heedsChecks, except, client, isUpgrade);
     if (free !== undefined) return free;
 
