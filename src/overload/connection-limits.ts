@@ -195,8 +195,8 @@ export class ConnectionLimits {
       return;
     }
 
-    // A busy connection is in no list of idle connections.
-    connection.begin();
+    connection.idleIn?.remove(connection);
+    connection.idleIn = undefined;
     this.#size--;
     if (connection.client !== undefined) this.#holdings.delete(connection.client, connection);
   }
