@@ -24,7 +24,8 @@ local reply = redis.call('ZSCAN', scanned_key, ARGV[1], 'COUNT', ARGV[2])
 local page = reply[2]
 
 local found = {}
-for set = 2, #KEYS do
+
+local function look_up_page(set)
   local prefix = ARGV[set + 1]
   for at = 1, #page, 2 do
     local score = redis.call('ZSCORE', KEYS[set], prefix .. page[at])
@@ -33,6 +34,12 @@ for set = 2, #KEYS do
       found[#found + 1] = set - 2
       found[#found + 1] = score
     end
+  end
+end
+
+for set = 2, #KEYS do
+  if redis.call('ZCARD', KEYS[set]) > 0 then
+    look_up_page(set)
   end
 end
 

@@ -385,3 +385,20 @@ test('a process makes no calls while it waits to repeat lost usage', async () =>
   await pass(10);
   assert.deepEqual(await readUsage(usage, TOTAL), [used('key', 2)]);
 });
+
+test('a list has the first estimate of a period, even if it arrives during the reading', async () => {
+  const { start, pass } = redis();
+  const usage = start('a');
+  const earlier = 'monthly:1696400000-1699000000';
+  usage.add(earlier, used('acme', 1));
+  usage.add(TOTAL, used('acme', 7));
+  await pass(2);
+
+  const pages = usage.tables.read([[earlier], [TOTAL]], 'key');
+  await pages.next();
+  usage.add(TOTAL, used('beta', 0, '', 55));
+  await pass(2);
+
+  const rows = (await Array.fromAsync(pages)).flat().flatMap((total) => total.usage);
+  assert.deepEqual(addUp(rows), addUp([used('acme', 7), used('beta', 0, '', 55)]));
+});
