@@ -11,6 +11,9 @@ program
   .command('shipped', "the bundle, with the chart's memory limit", {
     executableFile: 'shipped.ts',
   })
+  .command('features', 'CPU time of each feature, beside a baseline', {
+    executableFile: 'features/main.ts',
+  })
   .command('distance', 'the latency that a distant Redis adds', {
     executableFile: 'distance.ts',
   })
