@@ -8,7 +8,7 @@
  */
 import { HASHED } from '../base/text/key-format.ts';
 import { percentDecoded } from '../base/text/percent-decoding.ts';
-import { readCidr } from '../config/addresses.ts';
+import { readCidr } from '../config/addresses/cidr.ts';
 import type { KeySource } from '../config/config.ts';
 import { formatSource, isCredential } from '../config/key-sources.ts';
 import { clientId } from '../customers/client-id.ts';

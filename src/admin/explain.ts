@@ -2,7 +2,7 @@
  * Tells which route, limits and keys apply to a request, for the command line and the admin API.
  */
 import { SluiceError } from '../base/errors.ts';
-import { withoutCredentials } from '../config/addresses.ts';
+import { withoutCredentials } from '../base/text/without-credentials.ts';
 import type { Caller } from '../customers/callers.ts';
 import { ANONYMOUS, refusedCaller } from '../customers/callers.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';

@@ -1,5 +1,7 @@
 /** Finds the admin listener for a command, by the flag `--admin` or by its default. */
-import { isWildcard, parseHttpUrl, readAddress } from '../config/addresses.ts';
+import { isWildcard } from '../config/addresses/hosts.ts';
+import { readAddress } from '../config/addresses/read-address.ts';
+import { parseHttpUrl } from '../config/addresses/urls.ts';
 import type { Address } from '../config/config.ts';
 import { usageError } from './program.ts';
 

@@ -4,7 +4,7 @@
  */
 
 import { reasonOf } from '../base/errors.ts';
-import { readAddress } from '../config/addresses.ts';
+import { readAddress } from '../config/addresses/read-address.ts';
 import type { AdminAddress } from '../config/quick-config.ts';
 import { metricsAddressOf, WILDCARD_HOST } from '../extensions/envoy/config/metrics-address.ts';
 import { getAdmin, problemDetail } from './admin-client.ts';

@@ -4,10 +4,10 @@
  */
 import { HASHED } from '../base/text/key-format.ts';
 import { percentDecoded } from '../base/text/percent-decoding.ts';
-import type { ParseResult } from './addresses.ts';
 import { copiedKeyErrorOf } from './copied-keys.ts';
 import type { ClientPattern, KeySource } from './key-sources.ts';
 import { formatPart, formatSource, isCredential, readSource } from './key-sources.ts';
+import type { ParseResult } from './parse-result.ts';
 import { strayTextErrorOf } from './stray-text.ts';
 import type { ListingError } from './user-agent-patterns.ts';
 import { isCrawlerName, wildcardErrorOf } from './user-agent-patterns.ts';

@@ -1,12 +1,12 @@
 /** Gives `match` and `except` of a limit the form that checks and the limiter use. */
 
 import assert from 'node:assert/strict';
-import type { ParseResult } from './addresses.ts';
 import type { FileEntry } from './file-entries.ts';
 import { filesIn, withoutFiles } from './file-entries.ts';
 import { readWrittenKeyPart } from './key-parts.ts';
 import type { KeySource } from './key-sources.ts';
 import { readSource, SOURCE_NOTATIONS } from './key-sources.ts';
+import type { ParseResult } from './parse-result.ts';
 
 /** A condition cannot read `route`, and `global` is the same for all requests. */
 const FIELD_NOTATIONS = SOURCE_NOTATIONS.filter((text) => text !== 'route' && text !== 'global');

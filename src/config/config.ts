@@ -25,12 +25,12 @@ import type {
   RouteShape,
   TlsShape,
 } from './schema/shapes.ts';
-import type { Amount } from './value-types.ts';
+import type { Amount } from './values/limit-types.ts';
 
 // The types of single values are declared next to their parsers, which the schema imports.
-export type { Address } from './addresses.ts';
+export type { Address } from './addresses/address.ts';
 export type { ClaimSource, ClientPattern, KeySource } from './key-sources.ts';
-export type { Amount } from './value-types.ts';
+export type { Amount } from './values/limit-types.ts';
 
 /** A complete configuration, with the defaults applied and the PEM files read. */
 export interface Config

@@ -1,7 +1,8 @@
 /** The format of the file that lists the addresses of peers. */
 
 import { canonicalIp } from '../base/network/ip-address.ts';
-import { formatAddress, readAddress } from './addresses.ts';
+import { formatAddress } from './addresses/address.ts';
+import { readAddress } from './addresses/read-address.ts';
 
 /** An invalid line. */
 export interface HostListError {

@@ -4,9 +4,10 @@
  * therefore write such a name with escapes such as `%2C`. The IDs of stored records have no such
  * escapes, and are read by `readKeyPart` alone.
  */
-import type { ParseResult } from './addresses.ts';
+
 import type { KeySource } from './key-sources.ts';
 import { readKeyPart, readSource, SOURCE_PATTERN } from './key-sources.ts';
+import type { ParseResult } from './parse-result.ts';
 
 /** Separates the parts of a key that is written as one string. */
 export const PART_SEPARATOR = ',';

@@ -1,7 +1,7 @@
 /** Reads the request methods of routes and conditions. */
 import { isForwardable, KNOWN_METHODS } from '../base/network/http.ts';
 import { suggest } from '../base/text/suggest.ts';
-import type { ParseResult } from './addresses.ts';
+import type { ParseResult } from './parse-result.ts';
 
 /** The words with which other products match every method. */
 const EVERY_METHOD: ReadonlySet<string> = new Set(['ALL', 'ANY']);

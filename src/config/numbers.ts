@@ -2,8 +2,8 @@
 import { hintForAmbiguous, IS_AMBIGUOUS } from '../base/ambiguous-numbers.ts';
 import type { Rate } from '../base/vocabulary/rates.ts';
 import { parseRate, RATE_HINT } from '../base/vocabulary/rates.ts';
-import type { ParseResult } from './addresses.ts';
 import type { ErrorDescription } from './config-errors.ts';
+import type { ParseResult } from './parse-result.ts';
 
 /** The code of the error for a number such as `1.000`. */
 export const AMBIGUOUS_NUMBER = 'ambiguous-number';

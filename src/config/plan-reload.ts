@@ -12,7 +12,7 @@ import { withLoadedCredentials } from './reloaded-credentials.ts';
 import { fileSettings } from './schema/file.ts';
 import type { Setting, Settings } from './setting.ts';
 import { fieldOf } from './setting.ts';
-import { formatValue, showFormatted } from './value-types.ts';
+import { formatValue, showFormatted } from './values/value-types.ts';
 
 /** The configuration to apply, or a one-line error. */
 export type ReloadPlan = ValidPlan | { readonly error: string };

@@ -6,8 +6,10 @@
  * anybody can guess, and no failure would reveal that. It is therefore an error. So is a reference
  * to the secret, such as the path of its file.
  */
-import type { ParseResult, RedisUrl } from './addresses.ts';
-import { readRedisUrl } from './addresses.ts';
+
+import type { RedisUrl } from './addresses/redis-url.ts';
+import { readRedisUrl } from './addresses/redis-url.ts';
+import type { ParseResult } from './parse-result.ts';
 
 /** An attacker could guess a shorter secret from a message. */
 const MIN_SECRET_LENGTH = 16;

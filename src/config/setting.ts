@@ -8,8 +8,9 @@
  */
 import assert from 'node:assert/strict';
 import type { FileEntry } from './file-entries.ts';
-import type { ValueOfType, ValueRule, ValueType } from './value-types.ts';
-import { writtenSchema } from './value-types.ts';
+import type { ValueRule } from './values/type-definition.ts';
+import type { ValueOfType, ValueType } from './values/value-types.ts';
+import { writtenSchema } from './values/value-types.ts';
 
 /**
  * The options that any setting can have. `U` is the type of `unset`. The functions below infer

@@ -2,7 +2,7 @@
  * Validates the name of a time zone. `Intl` alone accepts too much: it reads `BST` as the time of
  * Bangladesh, and `EST` as the time of Panama, which has no daylight saving time.
  */
-import type { ParseResult } from './addresses.ts';
+import type { ParseResult } from './parse-result.ts';
 
 const HINT = 'use a name such as Europe/Berlin or UTC';
 

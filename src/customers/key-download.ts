@@ -14,8 +14,8 @@ import type { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream';
 import { createBrotliDecompress, createUnzip } from 'node:zlib';
 import type { Clock } from '../base/clock.ts';
+import { withoutCredentials } from '../base/text/without-credentials.ts';
 import { formatSize } from '../base/units.ts';
-import { withoutCredentials } from '../config/addresses.ts';
 
 const DOWNLOAD_TIMEOUT_MS = 2_000;
 /** Node.js alternates between IPv6 and IPv4, so each family gets half of the time. */

@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { isIP } from 'node:net';
-import { isLoopback } from '../config/addresses.ts';
+import { isLoopback } from '../config/addresses/hosts.ts';
 import type { Address } from '../config/config.ts';
 import type { Problem } from './problems/problem-error.ts';
 

@@ -5,9 +5,9 @@
  */
 import type { RedisOptions as IoredisOptions } from 'ioredis';
 import type { Logger } from '../base/logger.ts';
-import { readRedisUrl } from '../config/addresses.ts';
+import { readRedisUrl } from '../config/addresses/redis-url.ts';
 import type { Address, RedisConfig } from '../config/config.ts';
-import { isKeyPrefix } from '../config/value-types.ts';
+import { isKeyPrefix } from '../config/values/text-types.ts';
 
 /** A `redis` block for a single server. */
 type ServerConfig = Extract<RedisConfig, { readonly url: object }>;

@@ -1,6 +1,6 @@
 /** Warns of listeners whose last token a reload has removed, because a restart changes them. */
 import type { Logger } from '../base/logger.ts';
-import { isLoopback } from '../config/addresses.ts';
+import { isLoopback } from '../config/addresses/hosts.ts';
 import type { Address, Config } from '../config/config.ts';
 import type { PrivateListener } from '../config/listener-tokens.ts';
 import { closedListenersOf, hasToken } from '../config/listener-tokens.ts';

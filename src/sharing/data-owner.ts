@@ -1,13 +1,9 @@
 /** Identifies an instance across its restarts, so that it recognizes its own data files. */
 import { relative } from 'node:path';
 import { machineAddresses } from '../base/network/interfaces.ts';
-import {
-  canonicalHost,
-  formatAddress,
-  isLoopback,
-  isWildcard,
-  readAddress,
-} from '../config/addresses.ts';
+import { formatAddress } from '../config/addresses/address.ts';
+import { canonicalHost, isLoopback, isWildcard } from '../config/addresses/hosts.ts';
+import { readAddress } from '../config/addresses/read-address.ts';
 import type { Address, Config } from '../config/config.ts';
 
 /** The instance that has written a data file, as the header of the file describes it. */

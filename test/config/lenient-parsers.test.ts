@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { withHint } from '../../src/config/config-errors.ts';
-import type { ValueType } from '../../src/config/value-types.ts';
-import { readValue } from '../../src/config/value-types.ts';
+import type { ValueType } from '../../src/config/values/value-types.ts';
+import { readValue } from '../../src/config/values/value-types.ts';
 
 /** Returns the error with its hint, or an empty string if the value is valid. */
 function errorOf(type: ValueType, value: string): string {

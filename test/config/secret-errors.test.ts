@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import type { ValueType } from '../../src/config/value-types.ts';
-import { readValue } from '../../src/config/value-types.ts';
+import type { ValueType } from '../../src/config/values/value-types.ts';
+import { readValue } from '../../src/config/values/value-types.ts';
 import { SMALL } from '../support/inputs/config-fixtures.ts';
 
 const SHORT = 'hunter2';

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { ADMIN_SCOPES } from '../../src/base/vocabulary/admin-scopes.ts';
 import { RATE_HINT } from '../../src/base/vocabulary/rates.ts';
 import { printedSchema } from '../../src/config/schema/json-schema.ts';
-import { writtenSchema } from '../../src/config/value-types.ts';
+import { writtenSchema } from '../../src/config/values/value-types.ts';
 import type { Threshold } from './thresholds.ts';
 import { THRESHOLDS } from './thresholds.ts';
 

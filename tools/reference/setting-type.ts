@@ -1,7 +1,7 @@
 /** Names the type of a setting for readers, such as `integer 1–16`. */
 import type { Setting, ValueSetting } from '../../src/config/setting.ts';
-import type { ValueType } from '../../src/config/value-types.ts';
-import { formatValue, nounOf } from '../../src/config/value-types.ts';
+import type { ValueType } from '../../src/config/values/value-types.ts';
+import { formatValue, nounOf } from '../../src/config/values/value-types.ts';
 import { code } from './markdown.ts';
 
 /** The types whose noun in error messages would be too long or too vague here. */

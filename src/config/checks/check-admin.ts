@@ -2,7 +2,8 @@
 
 import { canonicalIp } from '../../base/network/ip-address.ts';
 import { MAIN_TOKEN_NAME } from '../../base/vocabulary/admin-scopes.ts';
-import { canonicalHost, isLoopback, isWildcard, portOfUrl } from '../addresses.ts';
+import { canonicalHost, isLoopback, isWildcard } from '../addresses/hosts.ts';
+import { portOfUrl } from '../addresses/urls.ts';
 import { writtenRoutes } from '../alternative-routes.ts';
 import type { Address } from '../config.ts';
 import type { PrivateListener } from '../listener-tokens.ts';

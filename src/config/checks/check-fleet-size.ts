@@ -1,6 +1,6 @@
 /** Checks that the fleet is not too large for its sharing strategies. */
 import { warningIfOutgrown } from '../../base/vocabulary/fleet-sizes.ts';
-import { formatAddress } from '../addresses.ts';
+import { formatAddress } from '../addresses/address.ts';
 import { sharingOf } from '../config.ts';
 import { parseHostList } from '../host-list.ts';
 import type { ValidationContext } from './validation-context.ts';

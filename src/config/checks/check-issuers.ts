@@ -1,5 +1,5 @@
 /** Checks the issuers of tokens, and the claims that name an issuer. */
-import { isLoopback } from '../addresses.ts';
+import { isLoopback } from '../addresses/hosts.ts';
 import type { KeySource } from '../config.ts';
 import { separateIssuersOf } from '../issuers.ts';
 import type { ValidationContext } from './validation-context.ts';

@@ -1,5 +1,5 @@
 /** Checks the settings that refine the key of a limit: `showKey`, `ipv4Prefix` and `ipv6Prefix`. */
-import { readCidr } from '../addresses.ts';
+import { readCidr } from '../addresses/cidr.ts';
 import type { KeySource } from '../config.ts';
 import { formatSource } from '../key-sources.ts';
 import type { LimitShape } from '../schema/shapes.ts';

@@ -1,5 +1,6 @@
 /** Checks that listeners do not conflict, and that no upstream is the gateway itself. */
-import { canonicalHost, isLoopback, isWildcard, portOfUrl } from '../addresses.ts';
+import { canonicalHost, isLoopback, isWildcard } from '../addresses/hosts.ts';
+import { portOfUrl } from '../addresses/urls.ts';
 import type { Address } from '../config.ts';
 import type { FileShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';

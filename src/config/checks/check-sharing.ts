@@ -6,7 +6,8 @@
 import { existsSync } from 'node:fs';
 import { formatRate } from '../../base/vocabulary/rates.ts';
 import { isReplicated, SHARINGS, usesPeers } from '../../base/vocabulary/sharings.ts';
-import { isLoopback, isWildcard, socketPath } from '../addresses.ts';
+import { socketPath } from '../addresses/address.ts';
+import { isLoopback, isWildcard } from '../addresses/hosts.ts';
 import { sharingOf } from '../config.ts';
 import { UNIQUE_PREFIX_HINT } from '../schema/peers.ts';
 import type { LimitShape, PeersShape, RedisShape } from '../schema/shapes.ts';

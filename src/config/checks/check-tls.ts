@@ -1,6 +1,6 @@
 /** Checks credentials and TLS settings for servers, and their files. */
 import { systemClock } from '../../base/clock.ts';
-import { socketPath } from '../addresses.ts';
+import { socketPath } from '../addresses/address.ts';
 import type { Address, KeySource } from '../config.ts';
 import { belongTogether, expiredOn, hostsOf, sitesOf } from '../pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from '../schema/shapes.ts';

@@ -17,8 +17,9 @@ import type {
   ValuesOf,
 } from '../setting.ts';
 import { fieldOf, hasUniqueEntries, shortSettingOf } from '../setting.ts';
-import type { Given } from '../value-types.ts';
-import { entriesIn, readName, readValue } from '../value-types.ts';
+import { readName } from '../values/text-types.ts';
+import type { Given } from '../values/type-definition.ts';
+import { entriesIn, readValue } from '../values/value-types.ts';
 import { childPath, Places } from './places.ts';
 import * as messages from './reader-messages.ts';
 import { isSecretValue, mayContainSecret, withoutLiteralText } from './secret-text.ts';

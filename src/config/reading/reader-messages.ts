@@ -6,14 +6,14 @@
 import type { Node, YAMLMap } from 'yaml';
 import { isMap, isScalar, isSeq } from 'yaml';
 import { suggest } from '../../base/text/suggest.ts';
-import { withoutCredentials } from '../addresses.ts';
+import { withoutCredentials } from '../../base/text/without-credentials.ts';
 import type { ErrorDescription } from '../config-errors.ts';
 import { SOURCE_NOTATIONS } from '../key-sources.ts';
 import { secretPartsOf, withoutParts } from '../secret-parts.ts';
 import type { SectionSetting, Setting } from '../setting.ts';
 import { isRequired, shortSettingOf } from '../setting.ts';
-import type { Given } from '../value-types.ts';
-import { nounOf, readValue } from '../value-types.ts';
+import type { Given } from '../values/type-definition.ts';
+import { nounOf, readValue } from '../values/value-types.ts';
 import type { Substitution } from './env-references.ts';
 
 /** Messages quote at most this many characters of the source. */

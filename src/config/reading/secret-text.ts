@@ -5,7 +5,7 @@
  */
 import { isNode } from 'yaml';
 import type { MapSetting, SectionSetting, Setting } from '../setting.ts';
-import { isSecretType } from '../value-types.ts';
+import { isSecretType } from '../values/value-types.ts';
 
 /** A reference as errors show it, which is without its default. */
 const SHOWN_REFERENCE = /(\$\{\w+(?::-…)?\})/;

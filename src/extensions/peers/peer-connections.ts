@@ -4,7 +4,7 @@ import type { Clock } from '../../base/clock.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
 import type { Random } from '../../base/random.ts';
 import type { PeerTraffic, Telemetry } from '../../base/vocabulary/telemetry.ts';
-import { formatAddress } from '../../config/addresses.ts';
+import { formatAddress } from '../../config/addresses/address.ts';
 import type { PeersConfig } from '../../config/config.ts';
 import type { Discovery } from './discovery/discovery.ts';
 import { DnsDiscovery } from './discovery/dns-discovery.ts';

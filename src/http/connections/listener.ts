@@ -4,7 +4,8 @@ import { chmodSync, rmSync, statSync } from 'node:fs';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { connect } from 'node:net';
 import { canonicalIp, UNIX_PEER } from '../../base/network/ip-address.ts';
-import { cannotListen, socketPath } from '../../config/addresses.ts';
+import { socketPath } from '../../config/addresses/address.ts';
+import { cannotListen } from '../../config/addresses/cannot-listen.ts';
 import type { Address } from '../../config/config.ts';
 
 /** The connections that may wait to be accepted. The kernel may allow fewer. */

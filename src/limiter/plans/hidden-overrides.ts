@@ -7,7 +7,7 @@
  */
 import ipaddr from 'ipaddr.js';
 import { globCovers } from '../../base/text/patterns.ts';
-import { readCidr } from '../../config/addresses.ts';
+import { readCidr } from '../../config/addresses/cidr.ts';
 import type { ValidationContext } from '../../config/checks/validation-context.ts';
 import { reporter } from '../../config/checks/validation-context.ts';
 import type { ConfigExtension } from '../../config/extension.ts';

@@ -15,7 +15,7 @@
 import type { Timer } from '../../base/clock.ts';
 import { withDeadline } from '../../base/clock.ts';
 import { LogThrottle } from '../../base/log-throttle.ts';
-import { formatAddress } from '../../config/addresses.ts';
+import { formatAddress } from '../../config/addresses/address.ts';
 import type { Address } from '../../config/config.ts';
 import type { RedisFailure } from '../redis-errors.ts';
 import { blameExpiredCertificate, failureOf, NO_REPLY } from '../redis-errors.ts';

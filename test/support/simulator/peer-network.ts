@@ -4,7 +4,7 @@ import { PeerError, reasonOf } from '../../../src/base/errors.ts';
 import type { Random } from '../../../src/base/random.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import type { PeerTraffic } from '../../../src/base/vocabulary/telemetry.ts';
-import { formatAddress } from '../../../src/config/addresses.ts';
+import { formatAddress } from '../../../src/config/addresses/address.ts';
 import type { Address } from '../../../src/config/config.ts';
 import type { Channel, Peer, Receiver } from '../../../src/extensions/peers/peer.ts';
 import { MAX_MESSAGE } from '../../../src/extensions/peers/transport/tcp-transport.ts';

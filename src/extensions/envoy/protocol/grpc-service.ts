@@ -3,7 +3,7 @@
 import { Buffer } from 'node:buffer';
 import { isIP } from 'node:net';
 import { fieldValue } from '../../../base/network/flat-fields.ts';
-import { canonicalHost } from '../../../config/addresses.ts';
+import { canonicalHost } from '../../../config/addresses/hosts.ts';
 import { grpcTimeout, statusFields } from '../../../http/grpc.ts';
 import { HeldBytes } from '../../../http/held-bytes.ts';
 import type { BodyConsumer, ClientRequest } from '../../../http/http-message.ts';

@@ -6,7 +6,7 @@ import { withDeadline } from '../../../base/clock.ts';
 import type { ErrorLog, Logger } from '../../../base/logger.ts';
 import { followName } from '../../../base/network/dns-names.ts';
 import { canonicalIp } from '../../../base/network/ip-address.ts';
-import { formatAddress } from '../../../config/addresses.ts';
+import { formatAddress } from '../../../config/addresses/address.ts';
 import type { Discovery } from './discovery.ts';
 
 /** The settings and dependencies of {@link DnsDiscovery}. */

@@ -3,7 +3,7 @@ import { isIPv6 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import type { Logger } from '../../../base/logger.ts';
 import type { MachineAddress } from '../../../base/network/interfaces.ts';
-import { isLoopback } from '../../../config/addresses.ts';
+import { isLoopback } from '../../../config/addresses/hosts.ts';
 import type { PeersConfig } from '../../../config/config.ts';
 
 /**

@@ -2,7 +2,8 @@
 import { promises as dns, lookup, V4MAPPED } from 'node:dns';
 import { isIP } from 'node:net';
 import type { Clock } from '../../../base/clock.ts';
-import { cannotListen, readAddress } from '../../../config/addresses.ts';
+import { cannotListen } from '../../../config/addresses/cannot-listen.ts';
+import { readAddress } from '../../../config/addresses/read-address.ts';
 import type { Address } from '../../../config/config.ts';
 
 /**

@@ -9,7 +9,7 @@ import type { Clock, Timer } from '../../../base/clock.ts';
 import { UnsentRequestError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import type { Telemetry } from '../../../base/vocabulary/telemetry.ts';
-import { cannotListen } from '../../../config/addresses.ts';
+import { cannotListen } from '../../../config/addresses/cannot-listen.ts';
 import type { Address } from '../../../config/config.ts';
 import { FRAME_HEAD, frame, HELLO, ID_BYTES, PEER_PREFACE } from './frame.ts';
 import { addressToBind, parseHostPort } from './peer-address.ts';

@@ -7,7 +7,7 @@ import type { Socket } from 'node:dgram';
 import { createSocket } from 'node:dgram';
 import { isIPv6 } from 'node:net';
 import { codeOf } from '../../../base/errors.ts';
-import { cannotListen } from '../../../config/addresses.ts';
+import { cannotListen } from '../../../config/addresses/cannot-listen.ts';
 import { AddressResolver, addressToBind } from './peer-address.ts';
 import type { TransportOptions } from './tcp-transport.ts';
 import { TcpEndpoint } from './tcp-transport.ts';
