@@ -3,6 +3,7 @@ import type { FastifyRequest } from 'fastify';
 import type { Static, TObject } from 'typebox';
 import { Type } from 'typebox';
 import { yieldingPages } from '../base/pages.ts';
+import { plural } from '../base/text/plural.ts';
 import type { AdminScope } from '../base/vocabulary/admin-scopes.ts';
 import type { RecordChange } from '../customers/records/record.ts';
 import { formatRecordId } from '../customers/records/record-format.ts';
@@ -194,8 +195,7 @@ export async function logAndSave(
 
   const warnings = withoutEffect.slice(0, 1);
   const more = withoutEffect.length - 1;
-  if (more > 0)
-    warnings.push(`${more} more ${more === 1 ? 'record has' : 'records have'} a warning`);
+  if (more > 0) warnings.push(`${plural(more, 'more record has', 'more records have')} a warning`);
   warnings.push(...otherWarnings);
 
   const failure = await saveRecords();

@@ -4,6 +4,7 @@ import type { FileHandle } from 'node:fs/promises';
 import type { BackupEntry } from '../admin/backup/backup-entries.ts';
 import type { BackupHeader, BackupTrailer } from '../admin/backup/backup-format.ts';
 import { BACKUP_VERSION, CHECKSUM } from '../admin/backup/backup-format.ts';
+import { plural } from '../base/text/plural.ts';
 
 /** What the first and the last line of an intact backup say. */
 export type BackupSummary = Omit<BackupHeader, 'kind'> & Pick<BackupTrailer, 'entries'>;
@@ -95,7 +96,7 @@ function readHeader(line: Buffer, name: string): BackupHeader {
 export function describeEntries(entries: BackupTrailer['entries']): string | undefined {
   const phrases = Object.entries(NOUNS).flatMap(([kind, [one, many]]) => {
     const count = entries[kind] ?? 0;
-    return count > 0 ? `${count.toLocaleString('en-US')} ${count === 1 ? one : many}` : [];
+    return count > 0 ? plural(count.toLocaleString('en-US'), one, many) : [];
   });
   return phrases.length === 0 ? undefined : new Intl.ListFormat('en-GB').format(phrases);
 }

@@ -1,10 +1,10 @@
 /** `sluice block --list`: shows who is blocked, through a running instance. */
+import { formatTable } from '../base/text/table.ts';
 import { writtenId } from '../customers/client-id.ts';
 import { listClients } from './admin-client.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import { print, printError } from './program.ts';
 import { shellWord } from './shell-word.ts';
-import { formatTable } from './table.ts';
 
 /** An entry in the response to `GET /v1/blocked`. */
 interface Block {

@@ -1,5 +1,6 @@
 /** `sluice check`: validates a configuration file without running it. */
 import { isMap } from 'yaml';
+import { plural } from '../base/text/plural.ts';
 import { waits } from '../config/checks/check-waiting.ts';
 import { ConfigErrorList, formatConfigError, formatWarning } from '../config/config-errors.ts';
 import type { Env } from '../config/reading/env-references.ts';
@@ -55,27 +56,27 @@ export function checkFile(
       return { lines: [chartValuesError(file)], exitCode: 1 };
     }
     return {
-      lines: [...errors.map(formatConfigError), `${file}: ${count(errors.length, 'error')}`],
+      lines: [...errors.map(formatConfigError), `${file}: ${plural(errors.length, 'error')}`],
       exitCode: 1,
     };
   }
 
   const { config, warnings } = result;
   if (strict && warnings.length > 0) {
-    const summary = `${file}: ${count(warnings.length, 'warning')}, which --strict does not allow`;
+    const summary = `${file}: ${plural(warnings.length, 'warning')}, which --strict does not allow`;
     return { lines: [...warnings.map(formatWarning), summary], exitCode: 1 };
   }
 
   const { upstreams, routes, limits } = config;
   const parts = [
-    count(routes.length, 'route'),
-    count(limits.size, 'limit'),
-    count(upstreams.size, 'upstream'),
+    plural(routes.length, 'route'),
+    plural(limits.size, 'limit'),
+    plural(upstreams.size, 'upstream'),
   ];
-  if (warnings.length > 0) parts.push(count(warnings.length, 'warning'));
+  if (warnings.length > 0) parts.push(plural(warnings.length, 'warning'));
 
   const waiting = [...limits.values()].filter(waits).length;
-  const queues = waiting === 0 ? '' : ` (${count(waiting, 'limit')} with a queue)`;
+  const queues = waiting === 0 ? '' : ` (${plural(waiting, 'limit')} with a queue)`;
   return {
     lines: [...warnings.map(formatWarning), `${file}: ok, ${parts.join(', ')}${queues}`],
     exitCode: 0,
@@ -101,8 +102,4 @@ function chartValuesError(file: string): string {
     `${file}: this file contains values for the Helm chart, not a Sluice configuration ` +
     `(check it with: helm template sluice helm/sluice -f ${shellWord(file)} > /dev/null)`
   );
-}
-
-function count(n: number, noun: string): string {
-  return `${n} ${noun}${n === 1 ? '' : 's'}`;
 }

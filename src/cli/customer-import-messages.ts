@@ -1,4 +1,5 @@
 /** How the messages of an import name the rows of its file. */
+import { plural } from '../base/text/plural.ts';
 
 /** A warning can apply to every row of a file, so it names only this many. */
 const ROWS_PER_WARNING = 5;
@@ -28,7 +29,7 @@ export function groupWarnings(warnings: readonly RowWarning[]): string[] {
       .map(({ row, detail }) => (detail === undefined ? nameOf(row) : `${nameOf(row)} ${detail}`));
     if (all.length > rows.length) rows.push(`and ${formatCount(all.length - rows.length)} more`);
 
-    const count = all.length === 1 ? '1 row' : `${formatCount(all.length)} rows`;
+    const count = plural(formatCount(all.length), 'row');
     return `${count}: ${message}; see ${rows.join(', ')}`;
   });
 }

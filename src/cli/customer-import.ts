@@ -3,6 +3,7 @@
  * checks all rows first, and only then stores those that change something. An import removes no
  * customer, so an interrupted import is finished by repeating it.
  */
+
 import type {
   CustomerEntry,
   EntryResult,
@@ -11,6 +12,7 @@ import type {
 } from '../admin/import-entries.ts';
 import { MAX_BATCH_ENTRIES } from '../admin/import-entries.ts';
 import { reasonOf } from '../base/errors.ts';
+import { plural } from '../base/text/plural.ts';
 import { printable } from '../base/text/printable.ts';
 import { callAdmin } from './admin-client.ts';
 import type { AdminListener } from './admin-listener.ts';
@@ -131,7 +133,7 @@ function refuseBadRows({ badRows }: CustomerSheet): void {
   if (badRows.length === 0) return;
 
   for (const row of badRows) printError(`${nameOf(row)}: ${row.message}`);
-  const count = badRows.length === 1 ? '1 row is' : `${formatCount(badRows.length)} rows are`;
+  const count = plural(formatCount(badRows.length), 'row is', 'rows are');
   throw new Error(`nothing was imported, because ${count} invalid`);
 }
 

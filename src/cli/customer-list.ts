@@ -2,6 +2,7 @@
 import { csvLine } from '../admin/csv.ts';
 import type { TeamEntry } from '../admin/import-entries.ts';
 import { CUSTOMER_FIELDS } from '../admin/import-entries.ts';
+import { plural } from '../base/text/plural.ts';
 import { printableJson } from '../base/text/printable.ts';
 import { writtenId } from '../customers/client-id.ts';
 import { teamId } from '../customers/records/team-id.ts';
@@ -69,7 +70,7 @@ function withoutRotated(customers: readonly ListedCustomer[]): ListedCustomer[] 
   const current = customers.filter(({ rotation }) => rotation === undefined);
   const count = customers.length - current.length;
   if (count > 0) {
-    printError(`warning: ${count} rotated ${count === 1 ? 'key is' : 'keys are'} left out`);
+    printError(`warning: ${plural(count, 'rotated key is', 'rotated keys are')} left out`);
   }
   return current;
 }

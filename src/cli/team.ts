@@ -2,9 +2,12 @@
  * `sluice team`: sets, removes and lists teams through a running instance. Each subcommand returns
  * its exit code, which is 1 if the instance does not accept the request.
  */
+
 import type { Static } from 'typebox';
 import type { TeamEffects } from '../admin/team-effects.ts';
+import { plural } from '../base/text/plural.ts';
 import { printable, printableJson } from '../base/text/printable.ts';
+import { formatTable } from '../base/text/table.ts';
 import type { Team } from '../customers/records/record.ts';
 import { callAdmin, listClients, printWarning } from './admin-client.ts';
 import { parseAdminFlag } from './admin-listener.ts';
@@ -14,7 +17,6 @@ import { describe, parseField, printResult } from './customer.ts';
 import type { FlagField } from './field-changes.ts';
 import { fieldChanges } from './field-changes.ts';
 import { printError, usageError } from './program.ts';
-import { formatTable } from './table.ts';
 
 type Field = 'label' | 'plan' | 'firstDay';
 type Fields = Pick<Team, Field>;
@@ -80,7 +82,7 @@ export function removeTeamCommand(name: string, flags: TeamFlags): Promise<numbe
     printWarning(removed);
 
     const { keys } = removed;
-    const remaining = keys === 1 ? '1 key stays' : `${keys} keys stay`;
+    const remaining = plural(keys, 'key stays', 'keys stay');
     return linesOf([
       `removed ${describeTeam(name, removed)}`,
       ...(keys === 0 ? [] : [`${remaining} in this team (see sluice customer list --team)`]),

@@ -1,6 +1,7 @@
 /** Formats the busiest keys of a limit as the table that `sluice top` shows. */
 
 import { formatMoney } from '../base/money.ts';
+import { plural } from '../base/text/plural.ts';
 import { printable } from '../base/text/printable.ts';
 import type { TitledKey } from '../extensions/dashboard/top-keys/key-titles.ts';
 import { titleOf } from '../extensions/dashboard/top-keys/key-titles.ts';
@@ -198,8 +199,7 @@ function describe(limit: ShownLimit, { seconds }: Top): string {
   const { name, rates, burst, max, mode, planCount } = limit;
   const rule = max === undefined ? rates.join(' and ') || 'deny' : `${max} in flight`;
   const shadow = mode === 'shadow' ? ', shadow mode' : '';
-  const noun = planCount === 1 ? 'plan' : 'plans';
-  const plans = planCount === undefined ? '' : `, ${planCount} ${noun}`;
+  const plans = planCount === undefined ? '' : `, ${plural(planCount, 'plan')}`;
   const size = burst === undefined ? '' : ` (burst ${burst})`;
   const settings = `${rule}${size} by ${describeKey(limit)}${plans}${shadow}`;
   return `${name}: ${settings}; last ${Math.round(seconds)} s`;
@@ -225,7 +225,7 @@ export function describeCoverage({ fleet, whyAlone = 'this instance only' }: Cov
   const { instances, missing, sampledFrom } = fleet;
   const all = sampledFrom ?? instances.length + missing.length;
   const sample = sampledFrom === undefined ? '' : 'sample of ';
-  const text = `${sample}${instances.length} of ${all} ${all === 1 ? 'instance' : 'instances'}`;
+  const text = `${sample}${instances.length} of ${plural(all, 'instance')}`;
   if (missing.length === 0) return text;
 
   const more = missing.length > MAX_NAMED ? ` and ${missing.length - MAX_NAMED} more` : '';

@@ -2,8 +2,10 @@
  * `sluice usage adjust`: adds or credits units, for one client or for the rows of a file. A client
  * may be named by its API key, so it is sent only in a body, and no message repeats it.
  */
+
 import { reasonOf, SluiceError } from '../base/errors.ts';
 import { pagesOf } from '../base/pages.ts';
+import { plural } from '../base/text/plural.ts';
 import { printable } from '../base/text/printable.ts';
 import { withHint } from '../config/config-errors.ts';
 import type {
@@ -231,7 +233,7 @@ function throwIfBad(errors: readonly RowError[]): void {
   for (const { number, message } of errors.toSorted((a, b) => a.number - b.number)) {
     printError(`row ${number}: ${message}`);
   }
-  const count = errors.length === 1 ? '1 row is' : `${errors.length} rows are`;
+  const count = plural(errors.length, 'row is', 'rows are');
   throw new Error(`nothing was adjusted, because ${count} invalid`);
 }
 
@@ -240,7 +242,7 @@ function summaryOf(results: readonly AdjustmentsResult[], { dryRun }: AdjustFlag
   const added = all.filter(({ isNew }) => isNew);
   const sum = added.reduce((total, { units }) => total + units, 0);
   const amount = formatUnits(sum, results[0]?.currency !== undefined);
-  const count = `${added.length} ${added.length === 1 ? 'adjustment' : 'adjustments'}`;
+  const count = plural(added.length, 'adjustment');
   const known = all.length - added.length;
   const repeats = known === 0 ? '' : `; ${known} had been stored before`;
   return `${dryRun ? 'would store' : 'stored'} ${count}, with ${amount} in total${repeats}`;

@@ -3,6 +3,7 @@ import { text as textOf } from 'node:stream/consumers';
 import { parse } from 'csv-parse/sync';
 import { formatMoney } from '../base/money.ts';
 import { printable, printableJson } from '../base/text/printable.ts';
+import { formatTable } from '../base/text/table.ts';
 import type { AcknowledgmentResult } from '../extensions/usage/correction-routes.ts';
 import type { GapFields, UsageListBody, UsageRow } from '../extensions/usage/usage-schema.ts';
 import { callAdmin, streamAdmin } from './admin-client.ts';
@@ -10,7 +11,6 @@ import type { AdminListener } from './admin-listener.ts';
 import { parseAdminFlag } from './admin-listener.ts';
 import { withoutNotes } from './client-argument.ts';
 import { print, printError, usageError } from './program.ts';
-import { formatTable } from './table.ts';
 
 /** The flags that all subcommands of `sluice usage` have. */
 export interface UsageFlags {

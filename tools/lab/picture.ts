@@ -1,5 +1,6 @@
 /** Turns the results of the lab into a picture that can be read without the table. */
 import assert from 'node:assert/strict';
+import { plural } from '../../src/base/text/plural.ts';
 import { FLEET_SIZES } from '../../src/base/vocabulary/fleet-sizes.ts';
 import { showCount, showPart, showWhole } from '../../src/extensions/replay/numbers.ts';
 import { drawBarChart } from './bar-chart.ts';
@@ -146,7 +147,7 @@ function drawSizes(overviews: readonly Overview[], notes: readonly string[]): st
 }
 
 function showFleet({ instances }: Overview): string {
-  return instances === 1 ? '1 instance' : `${showWhole(instances)} instances`;
+  return plural(showWhole(instances), 'instance');
 }
 
 function simulatedRowsOf({ rows }: Overview) {

@@ -1,5 +1,6 @@
 /** Counts the skipped tests of a run by their reason, for `reporter.ts`. */
 import type { EventData } from 'node:test';
+import { plural } from '../../src/base/text/plural.ts';
 import {
   installHint,
   isServerName,
@@ -44,6 +45,6 @@ export class Skips {
 function formatCounts(counts: Counts): string {
   return Object.entries(counts)
     .filter(([, count]) => count > 0)
-    .map(([noun, count]) => `${count} ${noun}${count === 1 ? '' : 's'}`)
+    .map(([noun, count]) => plural(count, noun))
     .join(' and ');
 }

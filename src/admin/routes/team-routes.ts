@@ -2,10 +2,12 @@
  * The routes of the admin API behind `sluice team`. Their results depend on the existing records,
  * so they respond with a 503 until the instance has loaded them.
  */
+
 import assert from 'node:assert/strict';
 import type { FastifyRequest } from 'fastify';
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import { plural } from '../../base/text/plural.ts';
 import type { ClientRecordId, Team } from '../../customers/records/record.ts';
 import { teamId } from '../../customers/records/team-id.ts';
 import { lookOfTeam } from '../../customers/team-look.ts';
@@ -196,7 +198,7 @@ function refuseWhileInherited(team: Team | undefined, { records }: AdminDeps): v
   const heirs = team?.plan === undefined ? 0 : records.heirsOfTeam(team.name).length;
   if (heirs === 0) return;
 
-  const keys = heirs === 1 ? '1 key inherits' : `${heirs} keys inherit`;
+  const keys = plural(heirs, 'key inherits', 'keys inherit');
   throw new ProblemError({
     status: 409,
     detail: `nothing was changed, because ${keys} the plan of this team`,

@@ -4,6 +4,7 @@
  */
 
 import { existsSync } from 'node:fs';
+import { plural } from '../../base/text/plural.ts';
 import { formatRate } from '../../base/vocabulary/rates.ts';
 import { isReplicated, SHARINGS, usesPeers } from '../../base/vocabulary/sharings.ts';
 import { socketPath } from '../addresses/address.ts';
@@ -292,7 +293,7 @@ function checkShares(
   if (small === undefined) return;
 
   const rate = formatRate(small);
-  const fleet = instances === 1 ? '1 instance' : `${instances} instances`;
+  const fleet = plural(instances, 'instance');
   const message = `${rate} is too small for sharing: ${sharing} on ${fleet}`;
   const hint =
     'clients within the limit would be denied; use sharing: random-leaders, or raise the limit ' +

@@ -1,5 +1,6 @@
 /** The values that an adjustment may have, for the admin API and for `sluice usage adjust`. */
 import { formatMoney, parseMoney } from '../../base/money.ts';
+import { plural } from '../../base/text/plural.ts';
 import { ambiguityOf } from '../../config/numbers.ts';
 import type { ParseResult } from '../../config/parse-result.ts';
 
@@ -37,5 +38,5 @@ export function readUnits(text: string, shown: string): ParseResult<WrittenUnits
 /** Formats units for people: `1 unit`, `-200 units` or `$1.50`. */
 export function formatUnits(units: number, isMoney: boolean): string {
   if (isMoney) return formatMoney(units);
-  return `${units} ${Math.abs(units) === 1 ? 'unit' : 'units'}`;
+  return plural(units, 'unit');
 }

@@ -1,5 +1,5 @@
 /** Formats the tables of the commands that list records or instances. */
-import { printable } from '../base/text/printable.ts';
+import { printable } from './printable.ts';
 
 const GAP = '  ';
 /** A longer cell shifts the rest of its own row, so that one long label cannot widen all rows. */
