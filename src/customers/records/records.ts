@@ -3,7 +3,6 @@ import type { Clock, Timer } from '../../base/clock.ts';
 import { withDeadline } from '../../base/clock.ts';
 import { PeerError, reasonOf, StoreError } from '../../base/errors.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
-import { yieldingPages } from '../../base/pages.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import { percentDecoded } from '../../base/text/percent-decoding.ts';
 import { DAY_MS } from '../../base/units.ts';
@@ -27,6 +26,7 @@ import type {
 import { withoutBasis } from './record-basis.ts';
 import type { RecordVersion } from './record-format.ts';
 import { formatRecordId, parseRecordId } from './record-format.ts';
+import { RecordPages } from './record-pages.ts';
 import type { RecordReplica } from './record-replica.ts';
 import { hasExpired, KEEP_MS, RECORDS_PER_ITERATION } from './record-replica.ts';
 import type { RecordStore } from './record-store.ts';
@@ -66,6 +66,7 @@ export class Records {
   readonly #clock: Clock;
   readonly #store: RecordStore;
   readonly #updates: RecordUpdates;
+  readonly #pages: RecordPages;
   /** The values by kind and client, so that a request does not have to build stored IDs. */
   readonly #clients: { [Kind in ClientRecordKind]: Map<string, ClientRecordValues[Kind]> } = {
     customer: new Map(),
@@ -107,6 +108,7 @@ export class Records {
     this.#clock = clock;
     this.#store = store;
     this.#updates = new RecordUpdates(clock, store);
+    this.#pages = new RecordPages(clock);
     this.replica = store.replica;
 
     for (const [storedId, , value] of this.replica.versions()) this.#index(storedId, value);
@@ -354,15 +356,9 @@ export class Records {
     return this.#teamIndex().anyMemberOf(teamKey(name)) !== undefined;
   }
 
-  /** Returns the IDs of the unexpired customers in the team with this name. */
-  membersOfTeam(name: string): string[] {
-    const members = this.#teamIndex().membersOf(name);
-    return members.filter((client) => this.ofClient('customer', client) !== undefined);
-  }
-
   /** Returns the IDs of a team's customers that have neither expired nor been rotated. */
   keysOfTeam(name: string): string[] {
-    const members = this.#teamIndex().membersOf(name);
+    const members = [...this.#teamIndex().membersOf(name)];
     return members.filter((client) => this.#isInUse(client));
   }
 
@@ -524,12 +520,27 @@ export class Records {
    *
    * @param after the last client of the previous page, or an empty text for the first page
    */
-  list(
+  async list(
     kind: ClientRecordKind,
     after: string,
     count: number,
   ): Promise<ListedRecord<ClientRecordId>[]> {
-    return this.#page(this.#clients[kind], after, count, (client) => ({ kind, client }));
+    const page = await this.#pages.read<RecordValue>(this.#clients[kind], { after, count });
+    return page.map(([client, value]) => ({ kind, client, value }));
+  }
+
+  /** Returns a page of the customers in the team with this name, as {@link list} does. */
+  async listTeam(
+    name: string,
+    after: string,
+    count: number,
+  ): Promise<ListedRecord<ClientRecordId>[]> {
+    // Sorting a large team for each page would cost more than picking it from all customers.
+    const members = [...this.#teamIndex().membersOf(name).take(RECORDS_PER_ITERATION)];
+    const among = members.length < RECORDS_PER_ITERATION ? members : undefined;
+    const includes = ({ team }: Customer): boolean => team === name;
+    const page = await this.#pages.read(this.#clients.customer, { after, count, among, includes });
+    return page.map(([client, value]) => ({ kind: 'customer', client, value }));
   }
 
   /**
@@ -537,30 +548,16 @@ export class Records {
    *
    * @param after the last key of the previous page, or an empty string for the first page
    */
-  listOverrides(limit: string, after: string, count: number): Promise<ListedRecord<OverrideId>[]> {
-    const overrides = this.#overrides.get(limit) ?? new Map<string, OverrideRecord>();
-    return this.#page(overrides, after, count, (key) => ({ kind: 'override', limit, key }));
-  }
-
-  /** Searches all values for each page, which saves the memory of a sorted index. */
-  async #page<Id extends RecordId>(
-    values: ReadonlyMap<string, RecordValue>,
+  async listOverrides(
+    limit: string,
     after: string,
     count: number,
-    idOf: (name: string) => Id,
-  ): Promise<ListedRecord<Id>[]> {
-    let lowest: (readonly [name: string, value: RecordValue])[] = [];
-    for await (const entries of yieldingPages(this.#clock, values, RECORDS_PER_ITERATION)) {
-      const [end] = lowest[count - 1] ?? [];
-      const found = entries
-        .filter(([name]) => name > after && (end === undefined || name < end))
-        .filter(([, value]) => !hasExpired(value, this.#clock));
+  ): Promise<ListedRecord<OverrideId>[]> {
+    const overrides = this.#overrides.get(limit);
+    if (overrides === undefined) return [];
 
-      // A record that is deleted and created again during the search is visited twice.
-      const distinct = new Map([...lowest, ...found]);
-      lowest = [...distinct].sort(([a], [b]) => (a < b ? -1 : 1)).slice(0, count);
-    }
-    return lowest.map(([name, value]) => ({ ...idOf(name), value }));
+    const page = await this.#pages.read(overrides, { after, count });
+    return page.map(([key, value]) => ({ kind: 'override', limit, key, value }));
   }
 
   /** Calls `listener` after a record was set or deleted, on whichever instance. */
@@ -573,11 +570,11 @@ export class Records {
     if (id === undefined) return;
 
     const value = withoutBasis(stored);
-    if (id.kind === 'override') setOrDelete(this.#overridesOf(id.limit), id.key, value);
+    if (id.kind === 'override') this.#setOrDelete(this.#overridesOf(id.limit), id.key, value);
     else if (id.kind === 'customer') this.#indexCustomer(id.client, value);
     else if (id.kind === 'team') this.#indexTeam(id.client, value as Team | null);
     else if (id.kind === 'rotation') this.#indexRotation(id.client, value as Rotation | null);
-    else setOrDelete(this.#clients[id.kind], id.client, value);
+    else this.#setOrDelete(this.#clients[id.kind], id.client, value);
 
     for (const listener of this.#listeners) listener(id);
   }
@@ -593,7 +590,7 @@ export class Records {
       this.#heirs?.remove(former);
     }
 
-    setOrDelete(customers, client, value);
+    this.#setOrDelete(customers, client, value);
     const current = customers.get(client);
     if (current !== undefined) {
       this.#teams?.add(client, current);
@@ -605,8 +602,8 @@ export class Records {
   }
 
   #indexTeam(client: string, team: Team | null): void {
-    setOrDelete(this.#teamsByKey, client.slice(TEAM_TAG.length), team);
-    setOrDelete(this.#clients.team, client, team?.isRemoved ? null : team);
+    this.#setOrDelete(this.#teamsByKey, client.slice(TEAM_TAG.length), team);
+    this.#setOrDelete(this.#clients.team, client, team?.isRemoved ? null : team);
     for (const { firstDay } of team === null ? [] : [team, ...(team.earlierDays ?? [])]) {
       if (firstDay !== undefined) this.#firstDaysOfTeams.add(firstDay);
     }
@@ -616,8 +613,14 @@ export class Records {
     const former = this.#clients.rotation.get(client);
     if (former !== undefined) this.#predecessors.delete(former.successor);
 
-    setOrDelete(this.#clients.rotation, client, rotation);
+    this.#setOrDelete(this.#clients.rotation, client, rotation);
     if (rotation !== null) this.#predecessors.set(rotation.successor, client);
+  }
+
+  #setOrDelete(values: Map<string, RecordValue>, name: string, value: RecordValue | null): void {
+    if (value === null) values.delete(name);
+    else values.set(name, value);
+    this.#pages.update(values, name);
   }
 
   #overridesOf(limit: string): Map<string, OverrideRecord> {
@@ -634,9 +637,4 @@ export class Records {
 /** Returns the team whose plan a customer gets, unless the customer names its own. */
 function inheritsFrom({ plan, team }: Customer): string | undefined {
   return plan === undefined ? team : undefined;
-}
-
-function setOrDelete(map: Map<string, RecordValue>, key: string, value: RecordValue | null): void {
-  if (value === null) map.delete(key);
-  else map.set(key, value);
 }

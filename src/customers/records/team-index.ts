@@ -57,10 +57,9 @@ export class TeamIndex {
     return this.#teams.keys();
   }
 
-  /** Returns the IDs of all members of the team with this name. */
-  membersOf(name: string): string[] {
-    const groups = this.#membersAt(teamKey(name))?.values() ?? [];
-    return [...groups].flatMap((clients) => [...clients]);
+  /** Yields the IDs of all members of the team with this name. */
+  *membersOf(name: string): Generator<string, undefined> {
+    for (const clients of this.#membersAt(teamKey(name))?.values() ?? []) yield* clients;
   }
 
   /** Returns the IDs of the members of the team with this name that name no plan of their own. */

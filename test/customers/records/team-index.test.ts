@@ -9,7 +9,7 @@ it('a team of any size has the members and plans that were added and not removed
     const heirs = Array.from({ length: size - 1 }, (_, i) => `heir-${i}`);
     index.add('owner', { team: 'acme', plan: 'pro' });
     for (const client of heirs) index.add(client, { team: 'acme' });
-    assert.deepEqual(index.membersOf('acme'), ['owner', ...heirs]);
+    assert.deepEqual([...index.membersOf('acme')], ['owner', ...heirs]);
     assert.deepEqual([...index.membersWithoutPlan('acme')], heirs);
     assert.deepEqual(
       index.plansOf('acme', () => true),
