@@ -1,18 +1,25 @@
-/** How the commands reach the admin listener: the URL in `--admin`, and the token. */
+/** How the commands reach the admin listener: the URL in `--admin`, the token, and connections. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { request as forward } from 'node:http';
+import type { ServerResponse } from 'node:http';
+import { createServer as createHttpServer, request as forward } from 'node:http';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { describe, it } from 'node:test';
+import { systemClock } from '../../src/base/clock.ts';
+import { callAdmin } from '../../src/cli/admin-client.ts';
+import { parseAdminFlag } from '../../src/cli/admin-listener.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
 import { ANY_PORTS, runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { SHOP } from '../support/instances/shop.ts';
 import { eventually } from '../support/time/eventually.ts';
+import { PATIENCE_MS } from '../support/time/patience.ts';
 
 const TOKEN = 'a-token-long-enough';
+/** The connections that a command opens at the same time. */
+const MAX_CONNECTIONS = 60;
 
 const start = () => startInProcess({ ...SHOP, admin: { listen: '127.0.0.1:0', token: TOKEN } });
 
@@ -103,5 +110,45 @@ describe('SLUICE_ADMIN_TOKEN', () => {
       assert.match(stderr, expected);
       assert.doesNotMatch(stderr, /secret/);
     }
+  });
+});
+
+describe('many calls at the same time', () => {
+  it('stay within the connections that an instance allows', async () => {
+    const names = Array.from({ length: 500 }, (_, i) => `limit-${i}`);
+    await using app = await startInProcess({
+      routes: names.map((name) => ({ match: { path: `/${name}` }, respond: {}, limits: [name] })),
+      limits: Object.fromEntries(names.map((name) => [name, { key: 'ip', rate: '5/1h' }])),
+    });
+
+    const admin = `127.0.0.1:${app.adminPort}`;
+    const { code, stdout, stderr } = await runSluice(['top', '--once', '--json', '--admin', admin]);
+    assert.deepEqual([code, stderr], [0, '']);
+    const lines = stdout.trimEnd().split('\n');
+    assert.deepEqual(
+      lines.map((line) => JSON.parse(line).limit),
+      names,
+    );
+  });
+
+  it('wait for a connection without a timeout, and get one after others have failed', async (t) => {
+    const timeouts = t.mock.method(systemClock, 'after');
+    const held: ServerResponse[] = [];
+    await using slow = createHttpServer((_, response) => held.push(response));
+    await once(slow.listen(0, '127.0.0.1'), 'listening');
+    const admin = parseAdminFlag(`127.0.0.1:${(slow.address() as AddressInfo).port}`);
+
+    const call = () => callAdmin(admin, '/', { timeoutMs: PATIENCE_MS });
+    const results = Promise.allSettled(Array.from({ length: MAX_CONNECTIONS + 10 }, call));
+    await eventually('the first calls', () => held.length >= MAX_CONNECTIONS);
+    const started = timeouts.mock.calls.filter(({ arguments: [ms] }) => ms === PATIENCE_MS).length;
+
+    for (const response of held.splice(0, MAX_CONNECTIONS)) response.destroy();
+    await eventually('the other calls', () => held.length === 10);
+    for (const response of held) response.end('{}');
+
+    const answered = (await results).filter(({ status }) => status === 'fulfilled');
+    assert.deepEqual([started, answered.length], [MAX_CONNECTIONS, 10]);
+    assert.equal(held[0]?.req.headers.connection, 'close');
   });
 });
