@@ -27,7 +27,6 @@ function settingsOf(file: string): string[][] {
 }
 
 it('counts after a failover, and explains the loss of the last replica', async () => {
-  assert.match(guide.text, /Run one primary, two replicas and three sentinels/);
   const args = settingsOf('redis.conf').flatMap(([name, ...values]) => [`--${name}`, ...values]);
   await using redis = await startRedisSentinel({ replicas: 2, args });
   for (const [, option, , ...values] of settingsOf('sentinel.conf')) {

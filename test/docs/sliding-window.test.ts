@@ -52,6 +52,6 @@ test('the worked example has the counts, decisions and logs of the sliding windo
 });
 
 test('the worked example has the length of a bucket', () => {
-  const [, documented] = /a bucket lasts about ([\d.]+) seconds/.exec(PAGE.text) ?? [];
-  assert.equal(`${documented} s`, formatSeconds(bucketLength(POLICY)));
+  const length = formatSeconds(bucketLength(POLICY)).replace(/s$/, 'seconds');
+  assert.ok(PAGE.text.includes(` ${length}`), length);
 });

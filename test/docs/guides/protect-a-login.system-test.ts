@@ -141,9 +141,9 @@ for (const step of readStepsFrom('Limit wrong passwords for each account', GUIDE
         const reply = await checkGuesses(site, login);
 
         assert.equal(reply.status, 429);
-        const [, message = ''] =
-          /must fail with \*\*(.+?)\*\*/.exec(readPage(GUIDES.login).text) ?? assert.fail();
+        const message = 'Rate limit exceeded';
         assert.ok(reply.text().includes(message), reply.text());
+        assert.ok(readPage(GUIDES.login).text.includes(message), 'the guide shows the message');
         assert.equal(await site.logIn('bob', 'right'), login.right);
         assert.equal(await site.logIn('ada', 'right', NEIGHBOR), login.right);
       });

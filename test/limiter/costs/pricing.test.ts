@@ -134,7 +134,8 @@ test('own prices come before list prices, and the response before the request', 
 test('the documentation states the version of the prices', () => {
   const { version } = lock.packages['node_modules/@pydantic/genai-prices'];
   const page = readFileSync(new URL('../../../docs/reference/costs.md', import.meta.url), 'utf8');
-  assert.ok(page.includes(`genai-prices ${version}, of`), 'update its version and date');
+  const [, documented] = /genai-prices (\d+(?:\.\d+)+)/.exec(page) ?? [];
+  assert.equal(documented, version, 'update its version and date');
 });
 
 test('a price that depends on the time of day changes on time', async (t) => {

@@ -27,14 +27,16 @@ const MAX_ENTRIES = 108;
 const MAX_ENTRY_BYTES = 10;
 /** The longest name that a counter may have. */
 const LONGEST = 'k'.repeat(200);
+/** The documented maximum of a counter, and what each request in flight adds to it. */
+const BOUND = { bytes: 2_000, inFlight: 120 };
 
-function documentedBound(): { bytes: number; inFlight: number } {
+it('the guide states the maximum that these tests check', () => {
   const { text } = readPage('docs/guides/set-up-redis.md');
-  const found = /A counter never takes more than ([\d,]+) bytes/.exec(text)?.[1];
-  const more = /plus (\d+) bytes for each request in flight/.exec(text)?.[1];
-  assert.ok(found !== undefined && more !== undefined);
-  return { bytes: Number(found.replace(',', '')), inFlight: Number(more) };
-}
+
+  for (const bytes of Object.values(BOUND)) {
+    assert.ok(text.includes(` ${bytes.toLocaleString('en-US')} bytes`), `${bytes} bytes`);
+  }
+});
 
 describe('the memory of one counter', () => {
   it('stays within the documented maximum for every key, algorithm and count', async (t) => {
@@ -43,7 +45,7 @@ describe('the memory of one counter', () => {
       { host: '127.0.0.1', port: redis.port, database: 0 },
       { timeoutMs: PATIENCE_MS },
     );
-    const { bytes, inFlight } = documentedBound();
+    const { bytes, inFlight } = BOUND;
     const policies: readonly Policy[] = [
       { algorithm: 'fixed-window', limit: MAX, windowMs: 400 * DAY_MS },
       { algorithm: 'sliding-window', limit: MAX_SLIDING, windowMs: 400 * DAY_MS },
@@ -93,7 +95,7 @@ describe('the memory of one counter', () => {
     t.diagnostic(`bytes: ${most}`);
     assert.ok(most > MAX_ENTRIES * MAX_ENTRY_BYTES, `the log was never full: ${most}`);
     // Raises can insert one more entry into each bucket.
-    assert.ok(most + BUCKETS * MAX_ENTRY_BYTES <= documentedBound().bytes, `${most}`);
+    assert.ok(most + BUCKETS * MAX_ENTRY_BYTES <= BOUND.bytes, `${most}`);
   });
 
   it('is zero for a request that another limit denies', async () => {

@@ -47,14 +47,9 @@ export function findOverloads({ sharing, round, floods, fallbacks }: SharingSamp
   return signs.map((sign) => `${sharing} in round ${round}: ${sign}`);
 }
 
-/** Returns the samples that the pages show. */
-export function readPublishedSharings(): SharingSample[] {
-  return readRun(STORED).samples;
-}
-
 /** Returns the text of each page and of the chart for the stored results, by its path. */
 export function filesWithSharings(): [path: string, text: string][] {
-  const samples = readPublishedSharings();
+  const { samples } = readRun(STORED);
   const { suite } = PUBLISHED_FILES;
   const image = `![${describeChart(samples)}](${CHART})`;
   return [

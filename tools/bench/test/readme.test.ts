@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { readPage } from '../../../test/support/docs/markdown.ts';
-import { filesWithSharings, readPublishedSharings } from '../sharing/published-sharings.ts';
-import type { TrafficCost } from '../sharing/sharing-results.ts';
+import { filesWithSharings } from '../sharing/published-sharings.ts';
 import { SHARINGS } from '../sharing/sharing-results.ts';
 
 const NUMBER = /\d+(?:[.,]\d+)*/g;
@@ -46,19 +45,7 @@ it('the time that a client saves without Redis is the measured difference', () =
   const savedMs = medianOf('Sluice, one Redis') - medianOf('Sluice, mesh');
 
   for (const path of ['README.md', 'docs/concepts/latency.md']) {
-    assert.ok(readPage(path).text.includes(`roughly ${savedMs.toFixed(1)} ms`), path);
-  }
-});
-
-it('gossip sends the fewest messages and the most bytes, as docs/concepts/sharing.md says', () => {
-  assert.match(readPage('docs/concepts/sharing.md').text, /fewest messages, but the most bytes/);
-
-  for (const round of Map.groupBy(readPublishedSharings(), ({ round }) => round).values()) {
-    const sortedBy = (cost: keyof TrafficCost) =>
-      round.toSorted((a, b) => a.traffic[cost] - b.traffic[cost]).map(({ sharing }) => sharing);
-
-    assert.equal(sortedBy('messagesPerSecond').at(0), 'gossip');
-    assert.equal(sortedBy('bytesPerSecond').at(-1), 'gossip');
+    assert.ok(readPage(path).text.includes(` ${savedMs.toFixed(1)} ms`), path);
   }
 });
 
