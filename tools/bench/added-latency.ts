@@ -6,16 +6,21 @@ import type { Results } from './results.ts';
 import { median } from './results.ts';
 import { LATENCY_SCENARIO } from './scenarios.ts';
 
-const QUANTILES = ['p50Ms', 'p99Ms'] as const;
+const QUANTILE_NAMES = { p50Ms: 'median', p99Ms: 'p99' } as const;
+type Quantile = keyof typeof QUANTILE_NAMES;
+
 /** The chance that the true median is below its 95% confidence interval, and that it is above. */
 const TAIL_PROBABILITY = 0.025;
 const PAGE = PUBLISHED_FILES.suite;
 /** Invisible link definitions enclose the generated table. */
 const TABLE = /(?<=^\[latency-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[latency-end\]: )/m;
 
-/** Puts the table of the run in a JSON file into the README of the suite. */
+/**
+ * Puts the medians of the run in a JSON file into the README of the suite. The rounds are too short
+ * for a p99 that could stand beside the p99 of the shipped bundle.
+ */
 export function publishAddedLatency(file: string): void {
-  const table = formatAddedLatency(JSON.parse(readFileSync(file, 'utf8')));
+  const table = formatAddedLatency(JSON.parse(readFileSync(file, 'utf8')), ['p50Ms']);
   const page = readFileSync(PAGE, 'utf8');
   assert.match(page, TABLE, `${PAGE} needs [latency-start] and [latency-end]`);
   const updated = page.replace(TABLE, () => table);
@@ -28,7 +33,10 @@ export function publishAddedLatency(file: string): void {
  *
  * @throws Error if the run is not of the latency scenario, or if a round has failed.
  */
-export function formatAddedLatency({ machine, scenarios }: Results): string {
+export function formatAddedLatency(
+  { machine, scenarios }: Results,
+  quantiles: readonly Quantile[] = ['p50Ms', 'p99Ms'],
+): string {
   const scenario = scenarios.find(({ id }) => id === LATENCY_SCENARIO.id);
   if (scenario === undefined) throw new Error('this is not a run of npm run bench -- --latency');
 
@@ -43,25 +51,31 @@ export function formatAddedLatency({ machine, scenarios }: Results): string {
 
   const rows = proxies.map(({ name, samples }) => [
     name,
-    ...QUANTILES.map((key) =>
+    ...quantiles.map((key) =>
       showRounds(samples.map((sample, i) => sample[key] - (baseline[i]?.[key] ?? Number.NaN))),
     ),
-    ...QUANTILES.map((key) =>
+    ...quantiles.map((key) =>
       showRounds(samples.flatMap(({ decisionTime }) => decisionTime?.[key] ?? [])),
     ),
   ]);
-  const head = [
-    ['proxy', 'added median', 'added p99', 'decision time, median', 'decision time, p99'],
-    ['---', '---:', '---:', '---:', '---:'],
+  const titles = [
+    ...quantiles.map((key) => `added ${QUANTILE_NAMES[key]}`),
+    ...quantiles.map((key) => `decision time, ${QUANTILE_NAMES[key]}`),
   ];
-  const [p50, p99] = QUANTILES.map((key) => showRounds(baseline.map((sample) => sample[key])));
+  const head = [
+    ['proxy', ...titles],
+    ['---', ...titles.map(() => '---:')],
+  ];
+  const withoutProxy = quantiles.map(
+    (key) => `the ${QUANTILE_NAMES[key]} was ${showRounds(baseline.map((sample) => sample[key]))}`,
+  );
   const interval =
     roundsOutsideInterval(baseline.length) > 0 ? 'its 95% confidence interval' : 'their range';
   return [
     ...[...head, ...rows].map((cells) => `| ${cells.join(' | ')} |`),
     '',
     `Times are in milliseconds. Each is the median of ${baseline.length} rounds, ` +
-      `with ${interval}. Without a proxy, the median was ${p50}, and the p99 was ${p99}. ` +
+      `with ${interval}. Without a proxy, ${withoutProxy.join(', and ')}. ` +
       `Machine: ${machine}.`,
   ].join('\n');
 }

@@ -9,7 +9,7 @@ import { Command } from 'commander';
 import { publishAddedLatency } from './added-latency.ts';
 import { publishLimits } from './limits/published-limits.ts';
 import { formatPlot } from './plot.ts';
-import { moreResultsWith, PUBLISHED_FILES, readPublished, suiteWith } from './published.ts';
+import { PUBLISHED_FILES, readPublished, suiteWith } from './published.ts';
 import type { Report, Results } from './results.ts';
 import { LATEST_RESULTS, reportsOf, writeResults } from './results.ts';
 import { SCENARIOS } from './scenarios.ts';
@@ -41,7 +41,6 @@ function publish(files: readonly string[]): void {
   // The page shows the numbers as they are stored, which is rounded.
   writeResults(PUBLISHED_FILES.reports, reports);
   const stored = readPublished();
-  writeFileSync(PUBLISHED_FILES.moreResults, moreResultsWith(stored));
   writeFileSync(PUBLISHED_FILES.suite, suiteWith(stored));
   writeFileSync(PUBLISHED_FILES.chart, formatPlot(stored));
 }

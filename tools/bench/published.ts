@@ -2,14 +2,13 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Report } from './results.ts';
-import { formatLoads, formatTable } from './results.ts';
+import { formatTable } from './results.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 
 export const PUBLISHED_FILES = {
   reports: join(ROOT, 'tools/bench/published.json'),
   page: join(ROOT, 'docs/concepts/benchmarks.md'),
-  moreResults: join(ROOT, 'tools/bench/more-results.md'),
   suite: join(ROOT, 'tools/bench/README.md'),
   chart: join(ROOT, 'docs/images/benchmark.svg'),
 };
@@ -17,25 +16,9 @@ export const PUBLISHED_FILES = {
 /** Invisible link definitions enclose the table of all scenarios in the suite's README. */
 const GENERATED = /(?<=^\[results-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[results-end\]: )/m;
 
-/** The same kind of markers encloses the small table of both loads in more-results.md. */
-const LOADS = /(?<=^\[loads-start\]: .*\n\n).*(?:\n.*)*?(?=\n\n\[loads-end\]: )/m;
-
 /** Returns the published results in the order of the table. */
 export function readPublished(): Report[] {
   return JSON.parse(readFileSync(PUBLISHED_FILES.reports, 'utf8'));
-}
-
-/**
- * Returns the text of more-results.md with the table of both loads for these results.
- *
- * @throws Error if the page has lost the markers around its table.
- */
-export function moreResultsWith(reports: readonly Report[]): string {
-  const page = readFileSync(PUBLISHED_FILES.moreResults, 'utf8');
-  if (!LOADS.test(page)) {
-    throw new Error(`${PUBLISHED_FILES.moreResults} needs [loads-start] and [loads-end]`);
-  }
-  return withLoads(page, formatLoads(reports));
 }
 
 /**
@@ -49,9 +32,4 @@ export function suiteWith(reports: readonly Report[]): string {
     throw new Error(`${PUBLISHED_FILES.suite} needs [results-start] and [results-end]`);
   }
   return suite.replace(GENERATED, () => formatTable(reports));
-}
-
-/** Puts the table of both loads between its markers. A text without the markers stays as it is. */
-export function withLoads(text: string, table: string): string {
-  return text.replace(LOADS, () => table);
 }

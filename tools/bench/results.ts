@@ -131,42 +131,6 @@ export function formatTable(reports: readonly Report[]): string {
   return [...table, '', ...legend].join('\n');
 }
 
-/** Formats the CPU time of a proxy with its factor: `453 µs (× 1.64)`. */
-function showCpuTime({ micros, ratio }: Summary): string {
-  return `${micros.toFixed(0)} µs (× ${ratio.toFixed(2)})`;
-}
-
-/**
- * Returns a small table with a row for each proxy, at full load and at ordinary load.
- *
- * @throws Error if a proxy of the ordinary load lacks a result at full load, or if there are no
- *   results at ordinary load.
- */
-export function formatLoads(reports: readonly Report[]): string {
-  const full = reports.find(({ id }) => id === 'redis-browser');
-  const ordinary = reports.find(({ id }) => id === 'redis-ordinary');
-  const hint = 'measure redis-browser and redis-ordinary with the same proxies';
-  if (ordinary === undefined) throw new Error(`there are no results at ordinary load; ${hint}`);
-
-  const rows = ordinary.proxies.map((atOrdinaryLoad) => {
-    const { name, p50Ms, p99Ms } = atOrdinaryLoad;
-    const atFullLoad = full?.proxies.find((each) => each.name === name);
-    if (atFullLoad === undefined) throw new Error(`${name} has no result at full load; ${hint}`);
-    const latency = `${p50Ms?.toFixed(1)} ms, ${p99Ms.toFixed(1)} ms`;
-    return [name, showCpuTime(atFullLoad), showCpuTime(atOrdinaryLoad), latency];
-  });
-  const head = [
-    [
-      'proxy',
-      'CPU time per request at full load',
-      'CPU time at 1,000 requests/s',
-      'median and p99 latency at 1,000 requests/s',
-    ],
-    ['---', '---:', '---:', '---:'],
-  ];
-  return [...head, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
-}
-
 /** Writes samples or reports as JSON, with four significant digits. */
 export function writeResults(file: string, results: object): void {
   const rounded = (_key: string, value: unknown): unknown =>

@@ -46,6 +46,15 @@ for (const [rounds, cell, caption] of [
   });
 }
 
+it('a table of the medians has no p99', () => {
+  const proxies = { 'no proxy': [sample(1, 2)], nginx: [sample(2, 5)] };
+  const scenarios = [{ id: 'latency', title: '', proxies }];
+  const table = formatAddedLatency({ machine: 'a machine', seconds: 1, scenarios }, ['p50Ms']);
+
+  assert.equal(table.split('\n')[2], '| nginx | 1.00 (1.00 to 1.00) |  |');
+  assert.doesNotMatch(table, /p99/);
+});
+
 it('refuses a run with a failed round', () => {
   assert.throws(() => tableOf({ 'no proxy': [null], Sluice: [sample(1, 2)] }), /has failed/);
 });

@@ -3,15 +3,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { formatPlot } from '../plot.ts';
-import {
-  moreResultsWith,
-  PUBLISHED_FILES,
-  readPublished,
-  suiteWith,
-  withLoads,
-} from '../published.ts';
+import { PUBLISHED_FILES, readPublished, suiteWith } from '../published.ts';
 import type { Report } from '../results.ts';
-import { formatLoads, formatTable, reportsOf } from '../results.ts';
+import { formatTable, reportsOf } from '../results.ts';
 
 /** Returns the reports of one round, from the CPU time of each proxy in each scenario. */
 function reportsFrom(micros: Record<string, Record<string, number>>): Report[] {
@@ -26,12 +20,6 @@ function reportsFrom(micros: Record<string, Record<string, number>>): Report[] {
   return reportsOf({ machine: 'a machine', seconds: 1, scenarios });
 }
 
-const MARKED_TEXT = 'Before\n\n[loads-start]: #\n\nold table\n\n[loads-end]: #\n\nAfter\n';
-
-it('more-results.md has the published results of both loads', () => {
-  assert.equal(readFileSync(PUBLISHED_FILES.moreResults, 'utf8'), moreResultsWith(readPublished()));
-});
-
 it("the suite's README has all published results, and names the machine of each", () => {
   const reports = readPublished();
   const suite = readFileSync(PUBLISHED_FILES.suite, 'utf8');
@@ -45,28 +33,6 @@ it('the table of all scenarios has the median and the p99 of the latency', () =>
 
   assert.match(table, /\| ratio \| median in ms \| p99 in ms \|/);
   assert.match(table, /\| 200\.0 \| 1 \| 0\.50 \| 2\.0 \|/);
-});
-
-it('the table of both loads replaces the text between its markers', () => {
-  const reports = reportsFrom({
-    'redis-browser': { nginx: 100, Sluice: 90 },
-    'redis-ordinary': { nginx: 200, Sluice: 300 },
-  });
-  const table = formatLoads(reports);
-  const text = withLoads(MARKED_TEXT, table);
-
-  assert.ok(text.includes('| Sluice | 90 µs (× 0.90) | 300 µs (× 1.50) | 0.5 ms, 2.0 ms |'), text);
-  assert.equal(text.replace(/^\|.*\|$/ms, 'old table'), MARKED_TEXT);
-  assert.equal(withLoads(text, table), text);
-});
-
-it('the table of both loads refuses a proxy without a result at full load', () => {
-  const reports = reportsFrom({
-    'redis-browser': { nginx: 100 },
-    'redis-ordinary': { nginx: 200, Traefik: 300 },
-  });
-
-  assert.throws(() => formatLoads(reports), /Traefik has no result at full load/);
 });
 
 it('the chart has the published results, and says which direction is better', () => {
