@@ -88,6 +88,11 @@ export class ConfigErrorList {
     return this.#errors.size === 0;
   }
 
+  /** Whether additional errors are dropped, so that a check can stop looking for them. */
+  get isFull(): boolean {
+    return this.#errors.size > MAX_ERRORS;
+  }
+
   /** Keeps what looks like a secret in `value` out of later errors at `offset`. */
   concealSecretsOf(value: string, offset: number): void {
     const parts = secretPartsOf(value);
@@ -101,7 +106,7 @@ export class ConfigErrorList {
   add(offset: number, path: string, description: ErrorDescription): void {
     const at = Math.min(Math.max(0, offset), this.#maxOffset);
     const id = `${at} ${description.code} ${description.message}`;
-    if (this.#errors.has(id) || this.#errors.size > MAX_ERRORS) return;
+    if (this.#errors.has(id) || this.isFull) return;
 
     const { code, message, hint } = this.#errors.size < MAX_ERRORS ? description : TOO_MANY_ERRORS;
     const { line, column } = this.position(at);
