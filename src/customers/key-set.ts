@@ -4,6 +4,8 @@
  */
 import type { CryptoKey, JWK } from 'jose';
 import { createLocalJWKSet, errors } from 'jose';
+import type { Clock } from '../base/clock.ts';
+import { yieldingPages } from '../base/pages.ts';
 
 /** RFC 7518 requires RSA keys of at least this size. */
 const MIN_RSA_BITS = 2_048;
@@ -23,6 +25,20 @@ const MAX_REASONS = 5;
  * examination would stall the proxy.
  */
 const MAX_KEYS = 2_500;
+/** The import of a key takes about 0.1 ms. */
+const KEYS_PER_ITERATION = 100;
+/**
+ * The members of a key that jose and Web Crypto read. jose copies a key several times, which takes
+ * over half a second if its other members fill the largest response.
+ */
+const MEMBERS = [
+  ...['kty', 'kid', 'alg', 'use', 'key_ops', 'ext'],
+  ...['crv', 'x', 'y', 'n', 'e', 'pub'],
+  ...['d', 'p', 'q', 'dp', 'dq', 'qi', 'oth', 'k', 'priv'],
+];
+const MALFORMED = 'it is malformed';
+
+type JsonObject = Readonly<Record<string, unknown>>;
 
 /** What an issuer has published. */
 export interface KeySet {
@@ -36,19 +52,22 @@ export interface KeySet {
 }
 
 /**
- * Reads the response of an issuer.
+ * Reads the response of an issuer. Requests are served in between.
  *
  * @throws Error if it is not a key set, or has too many keys
  */
-export async function parseKeySet(json: string): Promise<KeySet> {
+export async function parseKeySet(json: string, clock: Clock): Promise<KeySet> {
   const keys: JWK[] = [];
   const skipped: { readonly position: number; readonly reason: string }[] = [];
-  for (const [index, published] of publishedKeysOf(json).entries()) {
-    const { key_ops: operations, ...key } = withoutUnsetMembers(published);
-    const reason = mayVerify(key.use, operations) ? await defectOf(key) : NOT_FOR_VERIFYING;
-    // Web Crypto refuses a public key whose `key_ops` includes `sign`, so the member is left out.
-    if (reason === undefined) keys.push(key);
-    else skipped.push({ position: index + 1, reason });
+  const entries = publishedKeysOf(json).entries();
+  for await (const page of yieldingPages(clock, entries, KEYS_PER_ITERATION)) {
+    for (const [index, published] of page) {
+      const { key_ops: operations, ...key } = neededMembersOf(published);
+      const reason = mayVerify(key.use, operations) ? await defectOf(key) : NOT_FOR_VERIFYING;
+      // Web Crypto refuses a public key whose `key_ops` includes `sign`, so the member is left out.
+      if (reason === undefined) keys.push(key);
+      else skipped.push({ position: index + 1, reason });
+    }
   }
 
   // Many issuers also publish keys for encryption, which need no warning next to a usable key.
@@ -63,23 +82,32 @@ export async function parseKeySet(json: string): Promise<KeySet> {
   return { keys, problem: `the JSON Web Key Set has ${lack}` };
 }
 
-function publishedKeysOf(json: string): readonly JWK[] {
+function publishedKeysOf(json: string): readonly JsonObject[] {
+  let keys: unknown;
   try {
-    const set = JSON.parse(json);
-    // jose copies the set, so the keys are counted first.
-    const hasTooMany = Array.isArray(set.keys) && set.keys.length > MAX_KEYS;
-    if (!hasTooMany) return createLocalJWKSet(set).jwks().keys;
+    keys = JSON.parse(json).keys;
   } catch {
-    // The message of a SyntaxError would quote the response.
-    throw new Error('the response is not a JSON Web Key Set');
+    // The message of a SyntaxError would quote the response, so the error below replaces it.
   }
-  throw new Error(`the JSON Web Key Set has more than ${MAX_KEYS} keys`);
+
+  if (Array.isArray(keys) && keys.length > MAX_KEYS) {
+    throw new Error(`the JSON Web Key Set has more than ${MAX_KEYS} keys`);
+  }
+  if (Array.isArray(keys) && keys.every(isJsonObject)) return keys;
+  throw new Error('the response is not a JSON Web Key Set');
+}
+
+function isJsonObject(value: unknown): value is JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** .NET writes the members that are not set as empty lists, and some serializers as `null`. */
-function withoutUnsetMembers(key: JWK): JWK {
-  const isSet = (value: unknown) => (Array.isArray(value) ? value.length > 0 : value !== null);
-  return Object.fromEntries(Object.entries(key).filter(([, value]) => isSet(value)));
+function neededMembersOf(key: JsonObject): JWK {
+  const isSet = (value: unknown = null) =>
+    Array.isArray(value) ? value.length > 0 : value !== null;
+  return Object.fromEntries(
+    MEMBERS.filter((name) => isSet(key[name])).map((name) => [name, key[name]]),
+  );
 }
 
 function mayVerify(use: unknown, operations: unknown): boolean {
@@ -90,6 +118,8 @@ function mayVerify(use: unknown, operations: unknown): boolean {
 /** Imports a key as a token would. Returns why that fails, or `undefined` if the key works. */
 async function defectOf(key: JWK): Promise<string | undefined> {
   if (key.d !== undefined) return 'it is a private key';
+  // No member of a public key is a list or an object, and jose would copy all of its contents.
+  if (Object.values(key).some((value) => typeof value === 'object')) return MALFORMED;
 
   const alg = key.alg ?? TRIED_ALGORITHMS.get(key.crv ?? '') ?? TRIED_ALGORITHMS.get(key.kty ?? '');
   try {
@@ -98,7 +128,7 @@ async function defectOf(key: JWK): Promise<string | undefined> {
   } catch (error) {
     const isUnsupported =
       error instanceof errors.JOSENotSupported || error instanceof errors.JWKSNoMatchingKey;
-    return isUnsupported ? 'its kty, crv or alg is not supported' : 'it is malformed';
+    return isUnsupported ? 'its kty, crv or alg is not supported' : MALFORMED;
   }
 }
 

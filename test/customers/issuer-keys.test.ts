@@ -11,6 +11,7 @@ import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import { IssuerKeys } from '../../src/customers/issuer-keys.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
+import { VirtualClockForSockets } from '../support/time/virtual-clock-for-sockets.ts';
 
 /** Downloads keys from a server with this response, and returns the reasons in the warnings. */
 async function reasonsFor(
@@ -139,7 +140,7 @@ test('a key set past its limits is refused, and the last keys stay valid', async
   const honest = body;
 
   for (const [refused, reason] of cases) {
-    const clock = new VirtualClock();
+    const clock = new VirtualClockForSockets();
     const reasons: unknown[] = [];
     const keys = new IssuerKeys(`${server.url}/jwks.json`, clock, {
       ...silentLogger,
