@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import type { Buffer } from 'node:buffer';
 import type { Steps } from '../../base/steps.ts';
-import { findByte, STEP_BYTES } from '../../base/steps.ts';
+import { STEP_BYTES } from '../../base/steps.ts';
+import { ByteRuns, viewOf } from './byte-runs.ts';
+import type { Span } from './json-fields.ts';
 
 /** Shorter Base64 counts as text, and each file counts as a text of this length. */
 export const FILE_BYTES = 2_000;
@@ -11,8 +13,9 @@ const MAX_DEPTH = 8;
 /** Of names, media types and the beginning of a data URL, only this much is read. */
 const MAX_LABEL_BYTES = 128;
 const DATA_URL = /^data:([^,"]*);base64,/;
-/** A byte that is in neither alphabet of Base64, and does not begin an escape of JSON. */
-const NOT_BASE64 = /[^\w+/=\\-]/;
+/** A byte that is in one of the two alphabets of Base64, or begins an escape of JSON. */
+const BASE64_BYTE = /[\w+/=\\-]/;
+const BASE64 = new ByteRuns([{ after: BASE64_BYTE, next: BASE64_BYTE }]);
 /** The names of the fields beside a file that describe its content. */
 const TYPE_NAME = /^(?:type|media_type|mime_?type)$/i;
 const FORMAT_NAME = /^(?:format|file_?name)$/i;
@@ -48,16 +51,41 @@ interface OpenObject {
   readonly filesBefore: number;
 }
 
-/** Finds the files in a valid JSON object. The caller knows at which paths servers take files. */
-export function* findFiles(content: Buffer): Steps<EmbeddedFile[]> {
-  if (content.length <= FILE_BYTES) return [];
+/**
+ * Finds the files in a valid JSON object. The caller knows at which paths servers take files.
+ *
+ * @param longStrings the content of each string with more than {@link FILE_BYTES}
+ */
+export function* findFiles(content: Buffer, longStrings: readonly Span[]): Steps<EmbeddedFile[]> {
+  const encoded = new Map<number, Span>();
+  for (const string of longStrings) {
+    if (yield* isEncodedFile(content, string)) encoded.set(string.start, string);
+  }
+  if (encoded.size === 0) return [];
 
-  const search = new FileSearch(content);
+  const search = new FileSearch(content, encoded);
   for (let end = STEP_BYTES; search.at < content.length; end = search.at + STEP_BYTES) {
-    yield* search.readUntil(Math.min(end, content.length));
+    search.readUntil(Math.min(end, content.length));
     yield;
   }
   return search.files;
+}
+
+/** Whether a string is Base64, or the data URL of something other than text. */
+function* isEncodedFile(content: Buffer, { start, end }: Span): Steps<boolean> {
+  const label = content.toString('latin1', start, start + MAX_LABEL_BYTES);
+  const [prefix = '', mediaType = ''] = DATA_URL.exec(label) ?? [];
+  yield;
+  if (TEXT_TYPE.test(mediaType)) return false;
+
+  const bytes = viewOf(content);
+  for (let at = start + prefix.length; at < end; at += STEP_BYTES) {
+    // A step begins with the last byte of the step before it, so that all neighbors are compared.
+    const stepEnd = Math.min(at + STEP_BYTES + 1, end);
+    if (BASE64.endOf(bytes, at, stepEnd) < stepEnd) return false;
+    yield;
+  }
+  return true;
 }
 
 /** Walks through JSON, and knows the names that lead to the current position. */
@@ -66,6 +94,8 @@ class FileSearch {
   /** The position of the next byte. */
   at = 0;
   readonly #content: Buffer;
+  /** The strings that can be files, by their start. */
+  readonly #encoded: ReadonlyMap<number, Span>;
   readonly #open: OpenObject[] = [];
   #isInString = false;
   /** The bounds of the last string, without its quotes. */
@@ -74,27 +104,24 @@ class FileSearch {
   /** Whether a string at this position is the value of a member, and not a name. */
   #followsColon = false;
 
-  constructor(content: Buffer) {
+  constructor(content: Buffer, encoded: ReadonlyMap<number, Span>) {
     this.#content = content;
+    this.#encoded = encoded;
   }
 
   /** Reads all bytes before a position. */
-  *readUntil(end: number): Steps<void> {
+  readUntil(end: number): void {
     for (; this.at < end; this.at++) {
       const byte = this.#content[this.at];
       if (!this.#isInString) this.#readPunctuation(byte);
       else if (byte === BACKSLASH) this.at++;
-      else if (byte === QUOTE) {
-        this.#endString();
-        if (this.#stringEnd - this.#stringStart > FILE_BYTES) yield* this.#keepIfFile();
-      }
+      else if (byte === QUOTE) this.#endString();
     }
   }
 
   #readPunctuation(byte: number | undefined): void {
     if (byte === QUOTE) {
-      this.#isInString = true;
-      this.#stringStart = this.at + 1;
+      this.#beginString();
     } else if (byte === COLON) {
       this.#object.name = this.#label();
       this.#object.isArray = false;
@@ -110,6 +137,19 @@ class FileSearch {
       const closed = this.#open.pop();
       if (closed?.isText) this.files.length = closed.filesBefore;
     }
+  }
+
+  /** Keeps a string that is a file, and continues at its end. */
+  #beginString(): void {
+    this.#isInString = true;
+    this.#stringStart = this.at + 1;
+    const file = this.#encoded.get(this.#stringStart);
+    if (file === undefined) return;
+
+    this.at = file.end - 1;
+    if (this.#open.length > MAX_DEPTH) return;
+    const path = this.#open.map(({ name, isArray }) => (isArray ? `${name}[]` : name)).join('.');
+    this.files.push({ path, bytes: file.end - file.start });
   }
 
   #endString(): void {
@@ -129,18 +169,6 @@ class FileSearch {
 
     const start = Math.max(this.#stringStart, this.#stringEnd - MAX_LABEL_BYTES);
     return TEXT_FORMAT.test(this.#content.toString('latin1', start, this.#stringEnd));
-  }
-
-  /** Keeps the last string if it is Base64, or the data URL of something other than text. */
-  *#keepIfFile(): Steps<void> {
-    const [prefix = '', mediaType = ''] = DATA_URL.exec(this.#label()) ?? [];
-    if (this.#open.length > MAX_DEPTH || TEXT_TYPE.test(mediaType)) return;
-
-    const end = yield* findByte(this.#content, NOT_BASE64, this.#stringStart + prefix.length);
-    if (end !== this.#stringEnd) return;
-
-    const path = this.#open.map(({ name, isArray }) => (isArray ? `${name}[]` : name)).join('.');
-    this.files.push({ path, bytes: end - this.#stringStart });
   }
 
   /** Returns the beginning of the last string. */

@@ -198,7 +198,10 @@ export function* findValuesAsForm(content: Buffer, path: string): Steps<string[]
   const windowBytes = STEP_BYTES + MAX_ENCODED_BYTES;
   const values: string[] = [];
   for (let at = 0; at < content.length; at += STEP_BYTES) {
-    const text = content.toString('latin1', at, at + windowBytes);
+    const window = content.subarray(at, at + windowBytes);
+    // Most JSON has few ampersands, and searching bytes is much faster than matching a string.
+    const first = window.indexOf('&');
+    const text = first === -1 ? '' : window.toString('latin1', first);
     for (const [, found = ''] of text.matchAll(parameterPattern(path))) {
       if (found.length === MAX_TEXT || values.length === MAX_NAMES) return undefined;
       values.push(urlEncodedText(Buffer.from(found, 'latin1')));

@@ -5,6 +5,8 @@
 import { Buffer } from 'node:buffer';
 import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
 import type { JsonSigns } from './json-signs.ts';
+import type { TokenKind } from './json-tokens.ts';
+import { JsonTokens } from './json-tokens.ts';
 
 /** Longer texts are not kept, unless a condition reads them. */
 export const MAX_TEXT = 1_024;
@@ -13,17 +15,13 @@ export const MAX_TEXT = 1_024;
  * time. Responses have no such bound, because a client could hide their usage behind many answers.
  */
 export const MAX_NAMES = 1_000;
-const MAX_CONDITION_TOKEN = MAX_CONDITION_TEXT + '""'.length;
+const QUOTES = '""'.length;
+const MAX_CONDITION_TOKEN = MAX_CONDITION_TEXT + QUOTES;
 const MAX_DEPTH = 1_000;
 /** Responses repeat parts of their request further down, which must not hide their usage. */
 const MAX_RESPONSE_DEPTH = 2 * MAX_DEPTH;
 /** Bounds the memory for one value that {@link JsonFields.watch} passes on. */
 const MAX_WATCHED_TEXT = 65_536;
-
-/** Strings, literals and punctuation. A string at the end can be incomplete. */
-const TOKENS = /"[^"\\]*(?:\\.[^"\\]*)*(?:"|\\?$)|[\w.+-]+|[^ \t\r\n]/gs;
-/** A token that may continue in the next chunk. In a string, the next character can be escaped. */
-const INCOMPLETE = /^(?:"[^"\\]*(?:\\.[^"\\]*)*(\\?)|[\w.+-]+)$/s;
 
 /** What a JSON text has at one path. Elements of arrays are at the path of the array. */
 export interface JsonField {
@@ -43,8 +41,8 @@ export interface JsonField {
   digits: string | undefined;
 }
 
-/** The bytes of a member, from its name to its value, as offsets in the text. */
-export interface MemberSpan {
+/** The bytes of a string, or of a member from its name to its value, as offsets in the text. */
+export interface Span {
   readonly start: number;
   /** The offset after the last byte. */
   readonly end: number;
@@ -136,14 +134,9 @@ export class JsonFields {
   hasSign = false;
   /** The number of names that were compared with the wanted ones. */
   #compared = 0;
-  /** The incomplete token at the end. */
-  #rest = '';
-  /** The bytes that were cut from the incomplete token, because it is too long. */
-  #cutBytes = 0;
-  /** The bytes of all chunks so far. */
-  #writtenBytes = 0;
-  /** The offset in the text after the current token. */
-  #tokenEnd = 0;
+  readonly #tokens = new JsonTokens();
+  /** What {@link listStrings} has asked for. */
+  #longStrings: { readonly minBytes: number; readonly spans: Span[] } | undefined = undefined;
 
   /**
    * Creates a reader for one JSON object, or for several if `onObject` is given.
@@ -172,6 +165,15 @@ export class JsonFields {
   }
 
   /**
+   * Returns the list to which later writes add the content of each string, at any place, that has
+   * more than `minBytes` between its quotes.
+   */
+  listStrings(minBytes: number): readonly Span[] {
+    this.#longStrings = { minBytes, spans: [] };
+    return this.#longStrings.spans;
+  }
+
+  /**
    * Passes each later value at one of the wanted paths to `watcher`, including whole objects. A
    * value inside another watched value is not passed separately. Strings that are longer than
    * {@link MAX_TEXT} are passed as empty strings.
@@ -187,7 +189,7 @@ export class JsonFields {
   }
 
   /** Returns where the last member at one of the wanted paths lies, if the text has one. */
-  spanOf(path: string): MemberSpan | undefined {
+  spanOf(path: string): Span | undefined {
     return this.#places.get(this.#paths.at(path))?.span;
   }
 
@@ -213,63 +215,59 @@ export class JsonFields {
   /**
    * Reads the next part of the text.
    *
-   * @param chunk at most what one read of a socket returns, because expressions run over all of it
+   * @param chunk at most what one read of a socket returns, because it is read without a pause
    */
   write(chunk: Buffer): void {
-    const text = this.#rest + chunk.toString('latin1');
-    const textStart = this.#writtenBytes - this.#rest.length;
-    this.#writtenBytes += chunk.length;
+    const tokens = this.#tokens;
+    tokens.begin(chunk);
+    for (let kind = tokens.next(); kind !== undefined; kind = tokens.next()) this.#read(kind);
 
-    const tokens = text.match(TOKENS) ?? [];
-    const [rest = '', backslash = ''] = INCOMPLETE.exec(tokens.at(-1) ?? '') ?? [];
-    if (rest !== '') tokens.pop();
-
-    let at = 0;
-    for (const token of tokens) {
-      // Only white space lies between tokens.
-      while (text.charCodeAt(at) !== token.charCodeAt(0)) at++;
-      at += token.length;
-      this.#tokenEnd = textStart + at;
-      this.#read(token);
-      this.#cutBytes = 0;
-    }
-
-    // A token that is too long is replaced by a short one of its kind that is still too long.
-    const max = this.#place?.collected?.isComplete ? MAX_CONDITION_TOKEN : MAX_TEXT;
-    this.#rest = rest.length > max ? rest.slice(0, 1).padEnd(max + 1, 'x') + backslash : rest;
-    this.#cutBytes += rest.length - this.#rest.length;
-    if (rest !== '' && this.#open.length === 0) this.#read(rest);
+    const maxLength = this.#place?.collected?.isComplete ? MAX_CONDITION_TOKEN : MAX_TEXT;
+    const endsInToken = tokens.keepRest(maxLength);
+    // No string or literal may stand before or after a single object.
+    if (endsInToken && this.#open.length === 0) this.#rejectToken();
   }
 
-  #read(token: string): void {
-    if (this.state === 'invalid') return;
+  #read(kind: TokenKind): void {
+    const { state } = this;
+    if (state === 'invalid') return;
 
-    if (this.#watchers !== undefined) this.#copyIfWatched(token, this.#watchers);
+    if (this.#watchers !== undefined) this.#copyIfWatched(kind, this.#watchers);
+    if (kind === 'string') this.#listIfLong();
 
     const parent = this.#open.at(-1);
-    if (token === parent?.end) this.#close();
-    else if (this.state === 'start') this.#readStart(token);
-    else if (this.state === 'separator') this.#readSeparator(token, parent);
-    else if (this.state === 'name') this.#readName(token, parent?.place, parent?.signs);
-    else if (this.state === 'value') this.#readValue(token);
+    if (kind === parent?.end) this.#close();
+    else if (state === 'separator') this.#readSeparator(kind, parent);
+    else if (state === 'value') this.#readValue(kind);
+    else if (state === 'name') this.#readName(kind, parent?.place, parent?.signs);
+    else if (state === 'start') this.#readStart(kind);
     else this.state = 'invalid';
   }
 
+  #listIfLong(): void {
+    if (this.#longStrings === undefined) return;
+
+    const bytes = this.#tokens.bytes - QUOTES;
+    if (bytes <= this.#longStrings.minBytes) return;
+    const end = this.#tokens.endOffset - '"'.length;
+    this.#longStrings.spans.push({ start: end - bytes, end });
+  }
+
   /** Adds a token to the watched value to which it belongs, and passes a complete value on. */
-  #copyIfWatched(token: string, watchers: Map<WantedField | undefined, Watcher>): void {
+  #copyIfWatched(kind: TokenKind, watchers: Map<WantedField | undefined, Watcher>): void {
     const depth = this.#open.length;
     if (this.#watched === undefined) {
       if (this.state !== 'value' || this.#place === undefined) return;
       const watcher = watchers.get(this.#place.wanted);
-      if (watcher === undefined || token === '[' || token === ']') return;
+      if (watcher === undefined || kind === '[' || kind === ']') return;
       this.#watched = { watcher, depth, json: '' };
     }
 
     const watched = this.#watched;
     if (watched.json.length <= MAX_WATCHED_TEXT)
-      watched.json += token.length > MAX_TEXT ? '""' : token;
+      watched.json += this.#tokens.bytes > MAX_TEXT ? '""' : this.#tokens.text;
     const isLast =
-      depth === watched.depth ? token !== '{' : token === '}' && depth === watched.depth + 1;
+      depth === watched.depth ? kind !== '{' : kind === '}' && depth === watched.depth + 1;
     if (!isLast) return;
 
     this.#watched = undefined;
@@ -277,40 +275,59 @@ export class JsonFields {
   }
 
   /** Expects an object. If there may be several objects, the text between them is skipped. */
-  #readStart(token: string): void {
-    if (token === '{') this.#readValue(token);
-    else if (this.#onObject === undefined) this.state = 'invalid';
+  #readStart(kind: TokenKind): void {
+    if (kind === '{') this.#readValue(kind);
+    else this.#rejectToken();
   }
 
-  #readSeparator(token: string, parent: Container | undefined): void {
-    if (token === ',') {
-      this.state = parent?.end === '}' ? 'name' : 'value';
-      this.#place = parent?.place;
-      this.#signs = parent?.signs;
-    } else {
-      this.state = token === ':' ? 'value' : 'invalid';
+  #readSeparator(kind: TokenKind, parent: Container | undefined): void {
+    if (kind !== ',') {
+      this.state = kind === ':' ? 'value' : 'invalid';
+      return;
     }
+
+    this.#place = parent?.place;
+    this.#signs = parent?.signs;
+    this.state = parent?.end === '}' ? 'name' : 'value';
+    // Embeddings are megabytes of numbers.
+    if (this.state === 'value' && !this.#needsValue()) this.#tokens.skipLiterals();
   }
 
-  #readValue(token: string): void {
-    if (this.#signs?.matches(token)) this.hasSign = true;
+  /** Whether the next value matters if it is a string or a literal. */
+  #needsValue(): boolean {
+    return this.#place !== undefined || this.#watched !== undefined || !!this.#signs?.canMatch;
+  }
 
-    if (token === '{') {
-      this.#found(undefined);
-      this.#place?.collected?.add(undefined);
+  #readValue(kind: TokenKind): void {
+    if (this.#signs?.canMatch && this.#signs.matches(this.#tokens.text)) this.hasSign = true;
+
+    const place = this.#place;
+    if (kind === '{') {
+      if (place !== undefined) place.values++;
+      place?.collected?.add(undefined);
       this.#enter('}', 'name');
-    } else if (token === '[') {
-      if (this.#place !== undefined) this.#place.arrays++;
+    } else if (kind === '[') {
+      if (place !== undefined) place.arrays++;
       this.#enter(']', 'value');
     } else {
-      this.state = /^["\w.+-]/.test(token) ? 'separator' : 'invalid';
-      const isFirstValue = this.#place?.values === 0;
-      const value = isFirstValue ? this.#parse(token) : undefined;
-      this.#found(value, unsafeDigitsOf(token, value));
-      if (this.#place?.collected?.isComplete) this.#addValue(token, this.#place.collected);
-      if (this.#place !== undefined) this.#measure(token, this.#place);
-      this.#extendSpan(this.#place);
+      this.state = kind === 'string' || kind === 'literal' ? 'separator' : 'invalid';
+      if (place !== undefined) this.#readScalar(kind, place);
     }
+  }
+
+  /** Counts a string or a literal at a wanted field, and keeps it if it is the first value. */
+  #readScalar(kind: TokenKind, place: Place): void {
+    const token = this.#tokens.text;
+    if (place.values === 0) {
+      place.value = this.#parse(token);
+      place.digits = unsafeDigitsOf(token, place.value);
+    }
+    place.values++;
+    if (place.collected?.isComplete) this.#addValue(token, place.collected);
+
+    if (kind === 'string') place.textBytes += this.#tokens.bytes - QUOTES;
+    else if (/^[\d-]/.test(token)) place.numbers++;
+    this.#extendSpan(place);
   }
 
   /** Adds a string or a literal to the values of its field. `null` counts as missing. */
@@ -322,13 +339,7 @@ export class JsonFields {
 
   /** Notes that a value of a place ends with the current token. */
   #extendSpan(place: Place | undefined): void {
-    if (place?.span !== undefined) place.span.end = this.#tokenEnd;
-  }
-
-  /** Adds a string or a literal to the sums of its place. */
-  #measure(token: string, place: Place): void {
-    if (token.startsWith('"')) place.textBytes += token.length + this.#cutBytes - '""'.length;
-    else if (/^[\d-]/.test(token)) place.numbers++;
+    if (place?.span !== undefined) place.span.end = this.#tokens.endOffset;
   }
 
   /** Opens an object or an array, in which `expected` comes first. */
@@ -354,12 +365,13 @@ export class JsonFields {
   }
 
   /** Reads the name of a member. Without a `parent`, no member of this object is wanted. */
-  #readName(token: string, parent: Place | undefined, signs: JsonSigns | undefined): void {
-    this.state = token.startsWith('"') ? 'separator' : 'invalid';
-    this.#signs = signs?.inMember(token);
+  #readName(kind: TokenKind, parent: Place | undefined, signs: JsonSigns | undefined): void {
+    this.state = kind === 'string' ? 'separator' : 'invalid';
+    this.#signs = signs?.inMember(this.#tokens.text);
     this.#place = undefined;
     if (parent === undefined || parent.wanted.members.size === 0) return;
 
+    const token = this.#tokens.text;
     const name = this.#parse(token);
     if (this.#onObject === undefined) this.#compared++;
     if (name === undefined || this.#compared > MAX_NAMES) {
@@ -373,18 +385,8 @@ export class JsonFields {
     this.#places.set(wanted, this.#place);
     this.#place.names++;
     this.#place.spelling = String(name);
-    this.#place.span = { start: this.#tokenEnd - token.length, end: this.#tokenEnd };
-  }
-
-  /** Counts a value at the current place, and keeps it if it is the first one. */
-  #found(value: JsonField['value'], digits?: string): void {
-    const place = this.#place;
-    if (place === undefined) return;
-    if (place.values === 0) {
-      place.value = value;
-      place.digits = digits;
-    }
-    place.values++;
+    const end = this.#tokens.endOffset;
+    this.#place.span = { start: end - token.length, end };
   }
 
   /** Returns the value of a string or literal, or undefined if it is too long or invalid. */

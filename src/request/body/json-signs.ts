@@ -44,6 +44,11 @@ export class JsonSigns {
     return this.#members.get(unescaped(token));
   }
 
+  /** Whether a value at this place can be a sign itself, and not only contain signs. */
+  get canMatch(): boolean {
+    return this.#value !== undefined;
+  }
+
   /** Whether a value at this place that begins with this token is a sign. */
   matches(token: string): boolean {
     return this.#value?.test(unescaped(token)) === true;

@@ -14,7 +14,7 @@ import type { LimitedRequest, RequestFields } from '../limited-request.ts';
 import { AmbiguousField } from '../limited-request.ts';
 import type { Compression } from './compressed-body.ts';
 import { compressionOf } from './compressed-body.ts';
-import { findFiles } from './embedded-files.ts';
+import { FILE_BYTES, findFiles } from './embedded-files.ts';
 import { FormFields, findValuesAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields, JsonPaths } from './json-fields.ts';
 import type { JsonSigns } from './json-signs.ts';
@@ -149,6 +149,7 @@ function* readJson(
 ): Steps<RequestFields | undefined> {
   const json = new JsonFields(jsonPathsOf(paths));
   if (signs !== undefined) json.lookFor(signs);
+  const longStrings = needsFiles ? json.listStrings(FILE_BYTES) : [];
   const collected = new Map(conditionPaths.map((path) => [path, json.collect(path)]));
   for (let at = 0; at < content.length && json.state !== 'invalid'; at += STEP_BYTES) {
     json.write(content.subarray(at, at + STEP_BYTES));
@@ -166,7 +167,7 @@ function* readJson(
     }
   }
 
-  const files = needsFiles ? yield* findFiles(content) : [];
+  const files = yield* findFiles(content, longStrings);
   const field: RequestFields['field'] = (path) => {
     if (!hidden.has(path)) {
       const value = singleValue(json, path);

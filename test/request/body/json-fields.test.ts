@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { MAX_CONDITION_REPEATS } from '../../../src/request/body/field-values.ts';
 import { folded, JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
+import { JsonTokens } from '../../../src/request/body/json-tokens.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 function read(text: string, paths: readonly string[], size = 1_000_000): JsonFields {
@@ -200,5 +201,50 @@ test('passes on the values at a watched path, and no value that is too long', ()
     const bytes = Buffer.from(text);
     for (let i = 0; i < bytes.length; i += size) fields.write(bytes.subarray(i, i + size));
     assert.deepEqual(values, ['{"b":[{},"}"],"a":2}', 'null', '"c"', undefined, '3']);
+  }
+});
+
+test('does not join two numbers if a chunk ends with the space between them', () => {
+  assert.equal(read('{"a":1 2}', ['a'], '{"a":1 '.length).state, 'invalid');
+});
+
+test('visits few tokens of an array of numbers that no field needs', (t) => {
+  const next = t.mock.method(JsonTokens.prototype, 'next');
+  const vector = Array.from({ length: 1_000 }, (_, index) => (index - 500) / 7e5);
+  for (const indent of [0, 2]) {
+    const fields = read(JSON.stringify({ data: [{ vector }], a: 1 }, null, indent), ['a'], 4_096);
+    assert.deepEqual([fields.state, fields.field('a').value], ['complete', 1]);
+  }
+  assert.ok(next.mock.callCount() < 150, `${next.mock.callCount()} tokens`);
+});
+
+test('checks an array that it skips like an array that it reads, in pieces of any size', () => {
+  const element = fc.constantFrom('1,', '-0.0625,', ' NaN,', '\n  2e-7,');
+  const other = fc.constantFrom(',', ' ', '1', ':', '/', 'é', '"],"', '[', ']', '{', '}', '{},');
+  const part = fc.oneof({ arbitrary: element, weight: 8 }, { arbitrary: other, weight: 1 });
+  fc.assert(
+    fc.property(
+      fc.array(part, { maxLength: 30 }),
+      fc.integer({ min: 1, max: 99 }),
+      (parts, size) => {
+        const text = `{"list":[0,${parts.join('')}0],"a":7}`;
+        const resultOf = (fields: JsonFields): unknown => [fields.state, fields.spanOf('a')];
+        assert.deepEqual(resultOf(read(text, ['a'], size)), resultOf(read(text, ['a', 'list'])));
+      },
+    ),
+    { numRuns: randomRuns(1_000) },
+  );
+});
+
+test('lists the long strings, wherever they are and however they are divided', () => {
+  const strings = ['\\\\'.repeat(1_000), '\\"'.repeat(1_001), 'é'.repeat(751)];
+  const text = `{"é":[1,2,"${strings.join('","')}"],"a":"${'x'.repeat(1_500)}"}`;
+  const bytes = Buffer.from(text);
+  for (const size of [1, 7, 1_100, 100_000]) {
+    const fields = new JsonFields(new JsonPaths(['a']));
+    const spans = fields.listStrings(1_500);
+    for (let i = 0; i < bytes.length; i += size) fields.write(bytes.subarray(i, i + size));
+    const listed = spans.map(({ start, end }) => bytes.toString('utf8', start, end));
+    assert.deepEqual(listed, strings);
   }
 });

@@ -392,3 +392,17 @@ test('converts only small parts of a large body to text, in many steps', (t) => 
     }
   }
 });
+
+test('a string is no file if a single byte is not Base64, wherever a step ends', () => {
+  const length = STEP_BYTES + 10;
+  const filesIn = (data: string): unknown => {
+    const needed = { isRequired: true, paths: [], keyAndConditionPaths: [], needsFiles: true };
+    return runAtOnce(readFields({ kind: 'json' }, Buffer.from(`{"a":"${data}"}`), needed))?.files;
+  };
+  assert.deepEqual(filesIn('A'.repeat(length)), [{ path: 'a', bytes: length }]);
+  for (let distance = 0; distance < 20; distance++) {
+    for (const position of [distance, length - 1 - distance]) {
+      assert.deepEqual(filesIn(`${'A'.repeat(position)} `.padEnd(length, 'A')), [], `${position}`);
+    }
+  }
+});

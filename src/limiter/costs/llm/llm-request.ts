@@ -16,7 +16,7 @@ import { fieldValue } from '../../../base/network/flat-fields.ts';
 import { BodyPieces } from '../../../http/body-pieces.ts';
 import { ownCopy } from '../../../http/read-buffer.ts';
 import { FILE_BYTES } from '../../../request/body/embedded-files.ts';
-import type { JsonFields, MemberSpan } from '../../../request/body/json-fields.ts';
+import type { JsonFields, Span } from '../../../request/body/json-fields.ts';
 import type { LimitedRequest, RequestFields } from '../../../request/limited-request.ts';
 import { AmbiguousField } from '../../../request/limited-request.ts';
 import { ENDPOINTS, endpointOf, modelInPath } from './endpoint.ts';
@@ -108,7 +108,7 @@ export class LlmRequest {
   /** The bytes of text in the body. It is undefined if the body could not be read. */
   readonly #textBytes: number | undefined;
   /** Where the client has `stream_options` that do not ask for the usage. They are replaced. */
-  #clientOptions: MemberSpan | undefined = undefined;
+  #clientOptions: Span | undefined = undefined;
   /** Fields to add to the request. If the server rejects the first ones, it gets the next. */
   #additions: string[] = [];
   /** The body with the first additions, once it has been asked for. */
@@ -281,7 +281,7 @@ function hidesUsage(body: RequestFields, { needsIncludeUsage }: Endpoint): boole
  *
  * @throws AmbiguousField if the field is repeated
  */
-function streamOptionsIn(json: JsonFields): MemberSpan | undefined {
+function streamOptionsIn(json: JsonFields): Span | undefined {
   if (json.field(STREAM_OPTIONS).names < 2) return json.spanOf(STREAM_OPTIONS);
   throw new AmbiguousField(
     'The body must have the field stream_options only once: a rate limit depends on it.',
@@ -289,7 +289,7 @@ function streamOptionsIn(json: JsonFields): MemberSpan | undefined {
 }
 
 /** Replaces the `stream_options` of a client, if it has any, by options that ask for the usage. */
-function withUsageOptions(content: Buffer, options: MemberSpan | undefined): Buffer[] {
+function withUsageOptions(content: Buffer, options: Span | undefined): Buffer[] {
   if (options === undefined) return [content];
 
   const before = content.subarray(0, options.start);

@@ -1,0 +1,150 @@
+/**
+ * Divides JSON that arrives in chunks into strings, literals and single characters. It only finds
+ * the bounds of each token, because most tokens of a body are never needed as a string.
+ */
+import assert from 'node:assert/strict';
+import type { Buffer } from 'node:buffer';
+import { ByteRuns, viewOf } from './byte-runs.ts';
+
+/** A `literal` is a number or a word, valid or not. Any `other` character is a token, too. */
+export type TokenKind = 'string' | 'literal' | '{' | '}' | '[' | ']' | ':' | ',' | 'other';
+
+const LITERAL = /[\w.+-]/;
+const SPACE = /[ \t\r\n]/;
+const BACKSLASH = '\\'.charCodeAt(0);
+
+/** The kind of token that each character of Latin-1 begins. */
+const KINDS = Array.from({ length: 256 }, (_, code): TokenKind | 'space' => {
+  const character = String.fromCharCode(code);
+  if (character === '"') return 'string';
+  if (LITERAL.test(character)) return 'literal';
+  if (SPACE.test(character)) return 'space';
+  return (['{', '}', '[', ']', ':', ','] as const).find((kind) => kind === character) ?? 'other';
+});
+
+/** Literals with one comma after each. White space may follow a comma, but not a literal. */
+const LITERAL_LIST = new ByteRuns([
+  { after: LITERAL, next: LITERAL },
+  { after: LITERAL, next: /,/ },
+  { after: /,/, next: LITERAL },
+  { after: /,/, next: SPACE },
+  { after: SPACE, next: SPACE },
+  { after: SPACE, next: LITERAL },
+]);
+
+/**
+ * A cursor over the tokens of a text. For each chunk, call {@link begin}, then {@link next} until
+ * it returns `undefined`, and then {@link keepRest}.
+ */
+export class JsonTokens {
+  /** The incomplete token of earlier chunks, followed by the current chunk, in Latin-1. */
+  #text = '';
+  #chunk: Buffer | undefined = undefined;
+  /** The bytes of the current chunk, once {@link skipLiterals} has needed them. */
+  #view: DataView | undefined = undefined;
+  /** The position in `#text` at which the current chunk begins. */
+  #chunkStart = 0;
+  /** The bytes of all chunks so far. */
+  #writtenBytes = 0;
+  /** The bytes that were cut from the token at the start of `#text`, because it is too long. */
+  #cutBytes = 0;
+  /** The bounds of the current token in `#text`. */
+  #start = 0;
+  #end = 0;
+
+  /** The current token. If {@link keepRest} has shortened it, only its kind is right. */
+  get text(): string {
+    return this.#text.slice(this.#start, this.#end);
+  }
+
+  /** The size of the current token as it was written. */
+  get bytes(): number {
+    return this.#end - this.#start + (this.#start === 0 ? this.#cutBytes : 0);
+  }
+
+  /** The offset after the current token, counted from the start of the first chunk. */
+  get endOffset(): number {
+    return this.#writtenBytes - (this.#text.length - this.#end);
+  }
+
+  /** Continues with the next chunk, which is used until {@link keepRest}. */
+  begin(chunk: Buffer): void {
+    this.#chunkStart = this.#text.length;
+    this.#text += chunk.toString('latin1');
+    this.#chunk = chunk;
+    this.#writtenBytes += chunk.length;
+    this.#end = 0;
+  }
+
+  /** Moves to the next token and returns its kind, unless the chunk has no more complete tokens. */
+  next(): TokenKind | undefined {
+    const text = this.#text;
+    for (let start = this.#end; start < text.length; start++) {
+      const kind = KINDS[text.charCodeAt(start)];
+      if (kind === 'space') continue;
+
+      let end: number | undefined = start + 1;
+      if (kind === 'string') end = endOfString(text, start);
+      else if (kind === 'literal') end = endOfLiteral(text, start);
+
+      this.#start = start;
+      if (end === undefined) return undefined;
+      this.#end = end;
+      return kind;
+    }
+    this.#start = text.length;
+    return undefined;
+  }
+
+  /** Moves from the current token, a comma, to the last comma of the literals that follow it. */
+  skipLiterals(): void {
+    assert(this.#chunk !== undefined, 'literals are skipped outside of a chunk');
+    this.#view ??= viewOf(this.#chunk);
+
+    const comma = this.#start - this.#chunkStart;
+    const listEnd = LITERAL_LIST.endOf(this.#view, comma, this.#chunk.length);
+    this.#start = this.#text.lastIndexOf(',', this.#chunkStart + listEnd - 1);
+    this.#end = this.#start + 1;
+  }
+
+  /**
+   * Ends a chunk, and returns whether it ends with an incomplete token. A token that is longer than
+   * `maxLength` is replaced by a short one of its kind that is still too long.
+   */
+  keepRest(maxLength: number): boolean {
+    const rest = this.#text.slice(this.#start);
+    this.#text = rest;
+    if (rest.length > maxLength) {
+      const backslash = isEscaped(rest, rest.length) ? '\\' : '';
+      this.#text = rest.slice(0, 1).padEnd(maxLength + 1, 'x') + backslash;
+    }
+
+    const cutEarlier = this.#start === 0 ? this.#cutBytes : 0;
+    this.#cutBytes = cutEarlier + rest.length - this.#text.length;
+    this.#chunk = undefined;
+    this.#view = undefined;
+    return rest !== '';
+  }
+}
+
+/** Returns the position after a string, or `undefined` if the text ends in the string. */
+function endOfString(text: string, start: number): number | undefined {
+  let quote = text.indexOf('"', start + 1);
+  while (quote !== -1 && isEscaped(text, quote)) quote = text.indexOf('"', quote + 1);
+  return quote === -1 ? undefined : quote + 1;
+}
+
+/** Whether an odd number of backslashes comes before a position in a string. */
+function isEscaped(text: string, position: number): boolean {
+  let first = position;
+  while (text.charCodeAt(first - 1) === BACKSLASH) first--;
+  return (position - first) % 2 === 1;
+}
+
+/** Returns the position after a literal, or `undefined` if the next chunk can continue it. */
+function endOfLiteral(text: string, start: number): number | undefined {
+  for (let at = start + 1; at < text.length; at++) {
+    if (KINDS[text.charCodeAt(at)] !== 'literal') return at;
+  }
+  return undefined;
+}
