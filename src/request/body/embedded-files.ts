@@ -15,7 +15,7 @@ const MAX_LABEL_BYTES = 128;
 const DATA_URL = /^data:([^,"]*);base64,/;
 /** A byte that is in one of the two alphabets of Base64, or begins an escape of JSON. */
 const BASE64_BYTE = /[\w+/=\\-]/;
-const BASE64 = new ByteRuns([{ after: BASE64_BYTE, next: BASE64_BYTE }]);
+const BASE64 = new ByteRuns([{ bytes: BASE64_BYTE, after: [BASE64_BYTE] }]);
 /** The names of the fields beside a file that describe its content. */
 const TYPE_NAME = /^(?:type|media_type|mime_?type)$/i;
 const FORMAT_NAME = /^(?:format|file_?name)$/i;
@@ -80,8 +80,7 @@ function* isEncodedFile(content: Buffer, { start, end }: Span): Steps<boolean> {
 
   const bytes = viewOf(content);
   for (let at = start + prefix.length; at < end; at += STEP_BYTES) {
-    // A step begins with the last byte of the step before it, so that all neighbors are compared.
-    const stepEnd = Math.min(at + STEP_BYTES + 1, end);
+    const stepEnd = Math.min(at + STEP_BYTES, end);
     if (BASE64.endOf(bytes, at, stepEnd) < stepEnd) return false;
     yield;
   }

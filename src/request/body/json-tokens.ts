@@ -10,6 +10,7 @@ import { ByteRuns, viewOf } from './byte-runs.ts';
 export type TokenKind = 'string' | 'literal' | '{' | '}' | '[' | ']' | ':' | ',' | 'other';
 
 const LITERAL = /[\w.+-]/;
+const COMMA = /,/;
 const SPACE = /[ \t\r\n]/;
 const BACKSLASH = '\\'.charCodeAt(0);
 
@@ -24,12 +25,9 @@ const KINDS = Array.from({ length: 256 }, (_, code): TokenKind | 'space' => {
 
 /** Literals with one comma after each. White space may follow a comma, but not a literal. */
 const LITERAL_LIST = new ByteRuns([
-  { after: LITERAL, next: LITERAL },
-  { after: LITERAL, next: /,/ },
-  { after: /,/, next: LITERAL },
-  { after: /,/, next: SPACE },
-  { after: SPACE, next: SPACE },
-  { after: SPACE, next: LITERAL },
+  { bytes: LITERAL, after: [LITERAL, COMMA, SPACE] },
+  { bytes: COMMA, after: [LITERAL] },
+  { bytes: SPACE, after: [COMMA, SPACE] },
 ]);
 
 /**
