@@ -102,7 +102,10 @@ export class Estimates {
 
 /** The last {@link MAX_SIZES} sizes. */
 class RecentSizes {
+  /** In the order of their arrival. */
   readonly #sizes: number[] = [];
+  /** The same sizes in ascending order. Each call asks for a quantile, and adds one size. */
+  readonly #sorted: number[] = [];
 
   get count(): number {
     return this.#sizes.length;
@@ -110,18 +113,26 @@ class RecentSizes {
 
   add(size: number): void {
     this.#sizes.push(size);
-    if (this.#sizes.length > MAX_SIZES) this.#sizes.shift();
+    this.#sorted.splice(this.#countUpTo(size), 0, size);
+
+    const oldest = this.#sizes.length > MAX_SIZES ? this.#sizes.shift() : undefined;
+    if (oldest !== undefined) this.#sorted.splice(this.#countUpTo(oldest) - 1, 1);
+  }
+
+  /** Returns the number of sizes that are at most `size`. */
+  #countUpTo(size: number): number {
+    const firstAbove = this.#sorted.findIndex((each) => each > size);
+    return firstAbove === -1 ? this.#sorted.length : firstAbove;
   }
 
   /** Returns the size that covers `share` of the sizes above `threshold`, or 0 without any. */
   quantile(share: number, threshold = -1): number {
-    const sorted = Float64Array.from(this.#sizes.filter((size) => size > threshold)).sort();
-    return sorted[Math.floor(sorted.length * share)] ?? 0;
+    const skipped = this.#countUpTo(threshold);
+    return this.#sorted[skipped + Math.floor((this.count - skipped) * share)] ?? 0;
   }
 
   /** Returns the size that more than half of the sizes reach, or 0 without any. */
   lowerMedian(): number {
-    const sorted = Float64Array.from(this.#sizes).sort();
-    return sorted[Math.floor((sorted.length - 1) / 2)] ?? 0;
+    return this.#sorted[Math.floor((this.count - 1) / 2)] ?? 0;
   }
 }

@@ -149,6 +149,7 @@ function listPricesOf(
   if (input === undefined) return undefined;
 
   const textPrices: PricesAt = (inputTokens) => pricesAt(listed, input, inputTokens);
+  const isNamedModel = isNamed(model, name);
   const billOf = (work: Work): Bill | undefined => {
     // The catalog would charge nothing for output that has no price.
     if (work.tokens.output > 0 && !('output_mtok' in listed)) return undefined;
@@ -163,7 +164,7 @@ function listPricesOf(
       : catalogUnitsOf(usageOf(work.tokens, extras), name, options);
     if (units === undefined) return undefined;
 
-    const lacksPrice = otherTools > 0 || !covers(model, listed, extras) || !isNamed(model, name);
+    const lacksPrice = otherTools > 0 || !covers(model, listed, extras) || !isNamedModel;
     return { units, lacksPrice };
   };
   return { pricesAt: textPrices, billOf };

@@ -3,6 +3,8 @@
  * usage from responses. It also counts how often a name occurs, which `JSON.parse` would hide.
  */
 import { Buffer } from 'node:buffer';
+import { detached } from '../../base/text/detached.ts';
+import { remembered } from '../remembered.ts';
 import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
 import type { JsonSigns } from './json-signs.ts';
 import type { TokenKind } from './json-tokens.ts';
@@ -22,6 +24,11 @@ const MAX_DEPTH = 1_000;
 const MAX_RESPONSE_DEPTH = 2 * MAX_DEPTH;
 /** Bounds the memory for one value that {@link JsonFields.watch} passes on. */
 const MAX_WATCHED_TEXT = 65_536;
+
+/** A string of printable ASCII without escapes. */
+const PLAIN_STRING = /^"[ !#-[\]-~]*"$/;
+const INTEGER = /^(?:0|[1-9]\d*)$/;
+const NOT_ASCII = /[^\0-\x7f]/;
 
 /** What a JSON text has at one path. Elements of arrays are at the path of the array. */
 export interface JsonField {
@@ -48,36 +55,36 @@ export interface Span {
   readonly end: number;
 }
 
-const NONE: JsonField = {
-  names: 0,
-  values: 0,
-  arrays: 0,
-  numbers: 0,
-  textBytes: 0,
-  value: undefined,
-  digits: undefined,
-};
-
 /** A wanted field, and the wanted fields in it, by folded name. */
 interface WantedField {
+  /** The fields of a {@link JsonPaths} are numbered from 0. */
+  readonly index: number;
   readonly members: Map<string, WantedField>;
+  /** The path of the field, if its values are passed to the watcher. */
+  watchedPath: string | undefined;
 }
 
 /** The wanted fields of any number of texts. Building it takes longer than reading a short text. */
 export class JsonPaths {
-  readonly root: WantedField = { members: new Map() };
+  readonly root: WantedField = wantedField(0);
+  /** The number of fields, including the root and all others on the way to a wanted field. */
+  readonly size: number = 1;
   readonly #fields = new Map<string, WantedField>();
 
-  /** @param paths the wanted fields, such as `usage.total_tokens` */
-  constructor(paths: readonly string[]) {
-    for (const path of paths) {
+  /**
+   * @param paths the wanted fields, such as `usage.total_tokens`
+   * @param watched additional wanted fields, whose values {@link JsonFields.watch} passes on
+   */
+  constructor(paths: readonly string[], watched: readonly string[] = []) {
+    for (const path of [...paths, ...watched]) {
       let field = this.root;
-      for (const name of path.split('.').map(foldedName)) {
-        const member = field.members.get(name) ?? { members: new Map() };
+      for (const { folded: name } of namesInPath(path)) {
+        const member = field.members.get(name) ?? wantedField(this.size++);
         field.members.set(name, member);
         field = member;
       }
       this.#fields.set(path, field);
+      if (watched.includes(path)) field.watchedPath = path;
     }
   }
 
@@ -93,13 +100,15 @@ interface Place extends JsonField {
   /** All values, if {@link JsonFields.collect} has asked for them. */
   readonly collected: FieldValues | undefined;
   /** The name as the text has last spelled it. */
-  spelling?: string;
+  spelling: string | undefined;
   /** Where the last member with this name lies. */
-  span?: { start: number; end: number };
+  span: { start: number; end: number } | undefined;
 }
 
+const NONE: JsonField = emptyPlace(wantedField(0));
+
 /** Receives a value as JSON without white space, or `undefined` if the value is too long. */
-type Watcher = (json: string | undefined) => void;
+type Watcher = (path: string, json: string | undefined) => void;
 
 /** An object or array that has begun. Without a place, it contains no wanted field. */
 interface Container {
@@ -115,13 +124,13 @@ interface Container {
 export class JsonFields {
   readonly #paths: JsonPaths;
   readonly #root: Place;
-  /** The wanted fields that the current object has named so far. */
-  readonly #places = new Map<WantedField | undefined, Place>();
+  /** The wanted fields that the current object has named so far, by their index. */
+  readonly #places: (Place | undefined)[];
   readonly #collected = new Map<WantedField | undefined, FieldValues>();
   readonly #onObject: (() => void) | undefined;
-  #watchers: Map<WantedField | undefined, Watcher> | undefined = undefined;
+  #watcher: Watcher | undefined = undefined;
   /** The watched value that has begun, and the number of containers around it. */
-  #watched: { readonly watcher: Watcher; readonly depth: number; json: string } | undefined;
+  #watched: { readonly path: string; readonly depth: number; json: string } | undefined;
   /** What comes next, or the result. */
   state: 'start' | 'value' | 'name' | 'separator' | 'complete' | 'invalid' = 'start';
   /** The open objects and arrays. */
@@ -147,6 +156,7 @@ export class JsonFields {
   constructor(paths: JsonPaths, onObject?: () => void) {
     this.#paths = paths;
     this.#onObject = onObject;
+    this.#places = new Array(paths.size);
     this.#root = emptyPlace(paths.root);
     this.#place = this.#root;
   }
@@ -174,23 +184,26 @@ export class JsonFields {
   }
 
   /**
-   * Passes each later value at one of the wanted paths to `watcher`, including whole objects. A
+   * Passes each later value at one of the watched paths to `watcher`, including whole objects. A
    * value inside another watched value is not passed separately. Strings that are longer than
    * {@link MAX_TEXT} are passed as empty strings.
    */
-  watch(path: string, watcher: Watcher): void {
-    this.#watchers ??= new Map();
-    this.#watchers.set(this.#paths.at(path), watcher);
+  watch(watcher: Watcher): void {
+    this.#watcher = watcher;
   }
 
   /** Returns what was found at one of the wanted paths. */
   field(path: string): Readonly<JsonField> {
-    return this.#places.get(this.#paths.at(path)) ?? NONE;
+    return this.#placeOf(this.#paths.at(path)) ?? NONE;
   }
 
   /** Returns where the last member at one of the wanted paths lies, if the text has one. */
   spanOf(path: string): Span | undefined {
-    return this.#places.get(this.#paths.at(path))?.span;
+    return this.#placeOf(this.#paths.at(path))?.span;
+  }
+
+  #placeOf(wanted: WantedField | undefined): Place | undefined {
+    return wanted === undefined ? undefined : this.#places[wanted.index];
   }
 
   /** Returns the value at a path if {@link isExact} holds for it, and `undefined` otherwise. */
@@ -204,9 +217,9 @@ export class JsonFields {
    */
   isExact(path: string): boolean {
     let place = this.#root;
-    for (const name of path.split('.')) {
-      const member = this.#places.get(place.wanted.members.get(foldedName(name)));
-      if (member?.names !== 1 || member.spelling !== name || member.arrays > 0) return false;
+    for (const { spelling, folded } of namesInPath(path)) {
+      const member = this.#placeOf(place.wanted.members.get(folded));
+      if (member?.names !== 1 || member.spelling !== spelling || member.arrays > 0) return false;
       place = member;
     }
     return true;
@@ -232,7 +245,7 @@ export class JsonFields {
     const { state } = this;
     if (state === 'invalid') return;
 
-    if (this.#watchers !== undefined) this.#copyIfWatched(kind, this.#watchers);
+    if (this.#watcher !== undefined) this.#copyIfWatched(kind, this.#watcher);
     if (kind === 'string') this.#listIfLong();
 
     const parent = this.#open.at(-1);
@@ -254,13 +267,12 @@ export class JsonFields {
   }
 
   /** Adds a token to the watched value to which it belongs, and passes a complete value on. */
-  #copyIfWatched(kind: TokenKind, watchers: Map<WantedField | undefined, Watcher>): void {
+  #copyIfWatched(kind: TokenKind, watcher: Watcher): void {
     const depth = this.#open.length;
     if (this.#watched === undefined) {
-      if (this.state !== 'value' || this.#place === undefined) return;
-      const watcher = watchers.get(this.#place.wanted);
-      if (watcher === undefined || kind === '[' || kind === ']') return;
-      this.#watched = { watcher, depth, json: '' };
+      const path = this.#place?.wanted.watchedPath;
+      if (path === undefined || this.state !== 'value' || kind === '[' || kind === ']') return;
+      this.#watched = { path, depth, json: '' };
     }
 
     const watched = this.#watched;
@@ -271,7 +283,7 @@ export class JsonFields {
     if (!isLast) return;
 
     this.#watched = undefined;
-    watched.watcher(watched.json.length <= MAX_WATCHED_TEXT ? watched.json : undefined);
+    watcher(watched.path, watched.json.length <= MAX_WATCHED_TEXT ? watched.json : undefined);
   }
 
   /** Expects an object. If there may be several objects, the text between them is skipped. */
@@ -359,7 +371,7 @@ export class JsonFields {
   /** An object is complete, and others can follow. */
   #finish(onObject: () => void): void {
     onObject();
-    this.#places.clear();
+    this.#places.fill(undefined);
     this.state = 'start';
     this.#place = this.#root;
   }
@@ -371,34 +383,31 @@ export class JsonFields {
     this.#place = undefined;
     if (parent === undefined || parent.wanted.members.size === 0) return;
 
-    const token = this.#tokens.text;
-    const name = this.#parse(token);
+    const name = nameOf(this.#tokens.text);
     if (this.#onObject === undefined) this.#compared++;
-    if (name === undefined || this.#compared > MAX_NAMES) {
+    if (name === 'unreadable' || this.#compared > MAX_NAMES) {
       this.#rejectToken();
       return;
     }
-    const wanted = parent.wanted.members.get(foldedName(String(name)));
+    const wanted = parent.wanted.members.get(name.folded);
     if (wanted === undefined) return;
 
-    this.#place = this.#places.get(wanted) ?? emptyPlace(wanted, this.#collected.get(wanted));
-    this.#places.set(wanted, this.#place);
-    this.#place.names++;
-    this.#place.spelling = String(name);
-    const end = this.#tokens.endOffset;
-    this.#place.span = { start: end - token.length, end };
+    const place = this.#placeOf(wanted) ?? emptyPlace(wanted, this.#collected.get(wanted));
+    const { bytes, endOffset } = this.#tokens;
+    place.names++;
+    place.spelling = name.spelling;
+    place.span = { start: endOffset - bytes, end: endOffset };
+    this.#places[wanted.index] = place;
+    this.#place = place;
   }
 
   /** Returns the value of a string or literal, or undefined if it is too long or invalid. */
   #parse(token: string, maxLength = MAX_TEXT): JsonField['value'] {
     if (token.length > maxLength) return undefined;
-    if (/^"[\w-]*"$/.test(token)) return token.slice(1, -1);
-    try {
-      return JSON.parse(Buffer.from(token, 'latin1').toString());
-    } catch {
-      this.#rejectToken();
-      return undefined;
-    }
+
+    const value = parseToken(token);
+    if (value === undefined) this.#rejectToken();
+    return value;
   }
 
   /**
@@ -410,6 +419,33 @@ export class JsonFields {
   }
 }
 
+/** Returns the value of a string or a literal, or `undefined` if it is invalid. */
+function parseToken(token: string): JsonField['value'] {
+  if (PLAIN_STRING.test(token)) return token.slice(1, -1);
+  if (INTEGER.test(token)) return Number(token);
+  try {
+    return JSON.parse(NOT_ASCII.test(token) ? Buffer.from(token, 'latin1').toString() : token);
+  } catch {
+    return undefined;
+  }
+}
+
+/** The name of a member, as it is written and as it is compared. */
+interface Name {
+  readonly spelling: string;
+  readonly folded: string;
+}
+
+const namesInPath = remembered((path): readonly Name[] =>
+  path.split('.').map((spelling) => ({ spelling, folded: foldedName(spelling) })),
+);
+
+/** Reads the token of a name. Bodies, and the events of a stream, repeat the same few names. */
+const nameOf = remembered((token): Name | 'unreadable' => {
+  const spelling = token.length > MAX_TEXT ? undefined : parseToken(detached(token));
+  return typeof spelling === 'string' ? { spelling, folded: foldedName(spelling) } : 'unreadable';
+});
+
 /**
  * Returns a token if it is an integer beyond 2^53, such as a Snowflake ID. Its parsed value is
  * rounded, which would give neighboring IDs one counter.
@@ -419,8 +455,24 @@ function unsafeDigitsOf(token: string, value: JsonField['value']): string | unde
   return isUnsafe && /^-?\d+$/.test(token) ? token : undefined;
 }
 
+function wantedField(index: number): WantedField {
+  return { index, members: new Map(), watchedPath: undefined };
+}
+
 function emptyPlace(wanted: WantedField, collected?: FieldValues): Place {
-  return { wanted, collected, ...NONE };
+  return {
+    wanted,
+    collected,
+    spelling: undefined,
+    span: undefined,
+    names: 0,
+    values: 0,
+    arrays: 0,
+    numbers: 0,
+    textBytes: 0,
+    value: undefined,
+    digits: undefined,
+  };
 }
 
 /**

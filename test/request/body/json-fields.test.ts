@@ -195,9 +195,9 @@ test('passes on the values at a watched path, and no value that is too long', ()
   const long = JSON.stringify({ b: Array(40_000).fill(1) });
   const text = `{"x":{"a":1},"a":[ {"b": [{}, "}"], "a": 2}, null, [], "c", ${long}, 3],"y":4}`;
   for (const size of [1, 7, 100_000]) {
-    const fields = new JsonFields(new JsonPaths(['a']));
+    const fields = new JsonFields(new JsonPaths([], ['a']));
     const values: (string | undefined)[] = [];
-    fields.watch('a', (json) => values.push(json));
+    fields.watch((_path, json) => values.push(json));
     const bytes = Buffer.from(text);
     for (let i = 0; i < bytes.length; i += size) fields.write(bytes.subarray(i, i + size));
     assert.deepEqual(values, ['{"b":[{},"}"],"a":2}', 'null', '"c"', undefined, '3']);

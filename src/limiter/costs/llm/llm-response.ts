@@ -11,7 +11,7 @@ import { Decompressor } from '../decompressor.ts';
 import { REASONING_PATHS, ReasoningSigns } from './hidden-reasoning.ts';
 import { ReportedUsage, USAGE_PATHS } from './reported-usage.ts';
 import type { Statement } from './reported-work.ts';
-import { ReportedWork, WORK_PATHS } from './reported-work.ts';
+import { ReportedWork, WATCHED_WORK_PATHS, WORK_PATHS } from './reported-work.ts';
 import {
   AUDIO_EVENTS,
   LAST_EVENTS,
@@ -30,7 +30,7 @@ const BYTES_PER_TOKEN = 4;
 const BINARY_TYPE = /^(?:audio\/|image\/|video\/|application\/vnd\.amazon\.eventstream)/i;
 const STREAM_TYPE = /^(?:text\/event-stream|application\/x-ndjson)/i;
 
-const PATHS = new JsonPaths([
+const READ_PATHS = [
   ...USAGE_PATHS,
   ...WORK_PATHS,
   ...REASONING_PATHS,
@@ -41,7 +41,8 @@ const PATHS = new JsonPaths([
   'choices',
   'error',
   'type',
-]);
+];
+const PATHS = new JsonPaths(READ_PATHS, WATCHED_WORK_PATHS);
 
 /** What a response has reported so far. */
 export interface UsageReport {

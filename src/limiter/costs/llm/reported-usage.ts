@@ -13,7 +13,16 @@ const MAX_RESULTS = 10_000;
 /** The number in each field of a form, by the field's name. */
 type Counts = Map<string, number>;
 
-const HEADER_FORMS = USAGE_FORMS.filter(({ isInHeader }) => isInHeader);
+/** The first form that applies to a response, with the sums of all its results. */
+interface Report {
+  readonly form: UsageForm;
+  readonly counts: Counts;
+  readonly tokens: Tokens;
+}
+
+const HEADER_FIELDS = USAGE_FORMS.filter(({ isInHeader }) => isInHeader).flatMap((form) =>
+  namesOf(form).map((name) => ({ form, name })),
+);
 
 /** The fields of a form in one of its parents, or at the top of the body. */
 interface Location {
@@ -46,14 +55,14 @@ export const USAGE_PATHS = BODY_FORMS.flatMap(({ form, locations }) => [
 export class ReportedUsage {
   /** The counts of each form, by the number of the result. Most responses have only result 0. */
   readonly #results = new Map<UsageForm, Map<number, Counts>>();
+  /** The result of `#firstReport`, unless a count has been added since. */
+  #report: Report | undefined = undefined;
 
   /** Reads the header of the response, which has alternating names and values. */
   readHeader(header: readonly string[]): void {
-    for (const form of HEADER_FORMS) {
-      for (const name of namesOf(form)) {
-        const text = fieldValue(header, name) ?? '';
-        if (/^\d{1,9}$/.test(text)) keepLargest(this.#countsOf(form, 0), name, Number(text));
-      }
+    for (const { form, name } of HEADER_FIELDS) {
+      const text = fieldValue(header, name) ?? '';
+      if (/^\d{1,9}$/.test(text)) keepLargest(this.#countsToChange(form, 0), name, Number(text));
     }
   }
 
@@ -74,7 +83,7 @@ export class ReportedUsage {
   #merge(form: UsageForm, reported: Counts, event: JsonFields): void {
     const { resultNumber, inputCorrection } = form;
     const result = resultNumber === undefined ? 0 : amountAt(event, resultNumber);
-    const counts = this.#countsOf(form, Math.min(result ?? 0, MAX_RESULTS));
+    const counts = this.#countsToChange(form, Math.min(result ?? 0, MAX_RESULTS));
 
     if (inputCorrection !== undefined && event.field('type').value === inputCorrection) {
       correctInput(form, counts, reported);
@@ -83,7 +92,8 @@ export class ReportedUsage {
   }
 
   /** Returns the counts of a result, which are empty at first. */
-  #countsOf(form: UsageForm, result: number): Counts {
+  #countsToChange(form: UsageForm, result: number): Counts {
+    this.#report = undefined;
     const results = this.#results.get(form) ?? new Map<number, Counts>();
     const counts: Counts = results.get(result) ?? new Map();
     this.#results.set(form, results.set(result, counts));
@@ -92,8 +102,7 @@ export class ReportedUsage {
 
   /** Returns the tokens so far, or `undefined` if none have been reported. */
   tokens(): Tokens | undefined {
-    const report = this.#firstReport();
-    return report && tokensOf(report.form, report.counts);
+    return this.#firstReport()?.tokens;
   }
 
   /** Returns the form that has the tokens, or `undefined` if none have been reported. */
@@ -106,19 +115,25 @@ export class ReportedUsage {
     const report = this.#firstReport();
     if (report === undefined) return false;
 
-    const { output, total = [] } = report.form;
-    return output.concat(total).some((name) => report.counts.has(name));
+    const { form, counts } = report;
+    if (form.total !== undefined && counts.has(form.total)) return true;
+    return form.output.some((name) => counts.has(name));
   }
 
-  /** Returns the first form that applies, with the sums of all its results. */
-  #firstReport(): { form: UsageForm; counts: Counts } | undefined {
+  #firstReport(): Report | undefined {
+    if (this.#results.size > 0) this.#report ??= this.#sumUp();
+    return this.#report;
+  }
+
+  #sumUp(): Report | undefined {
     for (const form of USAGE_FORMS) {
       const results = this.#results.get(form);
       if (results === undefined) continue;
 
       const counts = sumOf(results.values());
       const signs = form.signs ?? [...form.input, ...form.output];
-      if (signs.some((name) => counts.has(name))) return { form, counts };
+      if (signs.some((name) => counts.has(name)))
+        return { form, counts, tokens: tokensOf(form, counts) };
     }
     return undefined;
   }

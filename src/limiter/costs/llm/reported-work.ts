@@ -32,13 +32,14 @@ const REFUSALS = ['content.trigger.category', 'content_block.trigger.category'];
 const SEARCH_QUERIES = 'candidates.groundingMetadata.webSearchQueries';
 
 /** The fields that {@link ReportedWork} reads of a body. */
-export const WORK_PATHS = [
+export const WORK_PATHS = [SEARCH_QUERIES];
+/** The fields whose values {@link ReportedWork} watches. */
+export const WATCHED_WORK_PATHS = [
   ...USAGES,
   ...TOOL_USAGES,
   ...OUTPUT_TYPES,
   ...TOOLS,
   ...REFUSALS,
-  SEARCH_QUERIES,
 ];
 
 /** The fields of a usage with extras, by their unit in the price catalog. */
@@ -61,7 +62,7 @@ const MODALITY_LISTS = Object.entries({
 });
 const MODALITIES = ['audio', 'image', 'video'];
 
-/** The counts of tools in a usage. Anthropic's `web_fetch` costs only its tokens. */
+/** The members of a usage that count tools. Anthropic's `web_fetch` costs only its tokens. */
 const TOOL_COUNT = /^(?:server_?(?:side_)?tool_?us|num_(?:sources|server_side_tools|search))/i;
 const KNOWN_TOOL_COUNT = /\.(?:web_(?:search|fetch)_requests|tool_calls_requested)$/;
 /** The unit of all tools that have no price. */
@@ -103,17 +104,17 @@ export class ReportedWork {
   /** The number of paid output items of each type. Only the last event of a stream lists them. */
   readonly #items = new Map<string, number>();
 
-  /** Begins to watch `json`, which must want the {@link WORK_PATHS}. */
+  /** Begins to watch `json`, which must have {@link WORK_PATHS} and {@link WATCHED_WORK_PATHS}. */
   constructor(json: JsonFields) {
-    for (const path of USAGES) json.watch(path, (usage) => this.#newUsages.set(path, usage));
-    for (const path of TOOLS) json.watch(path, (tool) => this.#keepImageModel(tool));
-    for (const path of OUTPUT_TYPES) json.watch(path, (type) => this.#countItem(type));
-    for (const path of REFUSALS) json.watch(path, (category) => this.#keepRefusal(category));
-    for (const path of TOOL_USAGES) {
-      json.watch(path, (usage) => {
-        this.#toolUsage = usage;
-      });
-    }
+    json.watch((path, value) => this.#readValue(path, value));
+  }
+
+  #readValue(path: string, json: string | undefined): void {
+    if (USAGES.includes(path)) this.#newUsages.set(path, json);
+    else if (TOOLS.includes(path)) this.#keepImageModel(json);
+    else if (OUTPUT_TYPES.includes(path)) this.#countItem(json);
+    else if (REFUSALS.includes(path)) this.#keepRefusal(json);
+    else this.#toolUsage = json;
   }
 
   /** Reads the body or one of its events. */
@@ -244,9 +245,7 @@ export class ReportedWork {
 
 /** Returns the number of unknown tools that a response has counted. */
 function otherToolsIn(usage: unknown, tools: unknown): number {
-  const inUsage = countsIn(usage).filter(
-    ([path]) => TOOL_COUNT.test(path) && !KNOWN_TOOL_COUNT.test(path),
-  );
+  const inUsage = countsIn(usage, TOOL_COUNT).filter(([path]) => !KNOWN_TOOL_COUNT.test(path));
   const inTools = countsIn(tools).filter(([path]) => !/^(?:image_gen|web_search)\./.test(path));
   return inUsage.length + inTools.length;
 }

@@ -1,4 +1,5 @@
 /** Reads parsed parts of a response or a request. They can have any shape, so nothing throws. */
+import { remembered } from '../../../request/remembered.ts';
 import { MAX_COST } from '../../demands/request-cost.ts';
 
 /** No usage is nested this deeply. The bound keeps the search from overflowing the stack. */
@@ -13,13 +14,15 @@ export function parsed(json: string | undefined): unknown {
   }
 }
 
+const namesIn = remembered((path) => path.split('.'));
+
 /** Returns the value at a path such as `cost_details.upstream_inference_cost`. */
 export function valueAt(root: unknown, path: string): unknown {
-  if (!isObject(root)) return undefined;
-  if (!path.includes('.')) return root[path];
-
-  let value: unknown = root;
-  for (const name of path.split('.')) value = isObject(value) ? value[name] : undefined;
+  let value = root;
+  for (const name of namesIn(path)) {
+    if (!isObject(value)) return undefined;
+    value = value[name];
+  }
   return value;
 }
 
@@ -41,15 +44,22 @@ export function arrayAt(root: unknown, path: string): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }
 
-/** Returns all counts above 0 in a value, with their paths. */
-export function countsIn(root: unknown): [path: string, count: number][] {
+/**
+ * Returns all counts above 0 in a value, with their paths.
+ *
+ * @param members if it is given, only the members of `root` with a matching name are searched
+ */
+export function countsIn(root: unknown, members?: RegExp): [path: string, count: number][] {
   const counts: [path: string, count: number][] = [];
   const search = (value: unknown, path: string, depth: number): void => {
     if (isCount(value)) counts.push([path, value]);
     if (!isObject(value) || depth === MAX_DEPTH) return;
 
     const prefix = depth === 0 ? '' : `${path}.`;
-    for (const name of Object.keys(value)) search(value[name], prefix + name, depth + 1);
+    for (const name of Object.keys(value)) {
+      const isWanted = depth > 0 || members === undefined || members.test(name);
+      if (isWanted) search(value[name], prefix + name, depth + 1);
+    }
   };
   search(root, '', 0);
   return counts;
