@@ -89,6 +89,36 @@ describe('the units of an outage', () => {
   });
 });
 
+describe('no unit of an outage is lost when Redis returns empty', () => {
+  const policies: readonly Policy[] = [
+    sliding(100, DAY_MS),
+    { algorithm: 'fixed-window', limit: 100, windowMs: DAY_MS },
+    { algorithm: 'token-bucket', limit: 100, burst: 100, windowMs: DAY_MS },
+  ];
+  for (const policy of policies) {
+    it(`and instances remember different counts of a ${policy.algorithm}`, async () => {
+      const cluster = await VirtualCluster.start(2);
+      // A restore of 40 would absorb units that were added to the count of 30. Each instance has
+      // the lower count of one client, so it does not matter which instance returns first.
+      const clients = [cluster.client(policy), cluster.client(policy)];
+      for (const [instance, client] of clients.entries()) {
+        await cluster.send(30, [instance], client);
+        await cluster.send(10, [1 - instance], client);
+      }
+
+      crashAll(cluster);
+      for (const [instance, client] of clients.entries()) {
+        assert.equal(await cluster.send(5, [instance], client), 5);
+        assert.equal(await cluster.send(7, [1 - instance], client), 7);
+      }
+      for (const shard of cluster.shards) shard.data.delete();
+      await cluster.recover();
+
+      for (const client of clients) assert.equal(await cluster.used(client), 40 + 5 + 7);
+    });
+  }
+});
+
 describe('a restore after an outage', () => {
   it('does not revive units that its instance has dated too late', async () => {
     const cluster = await VirtualCluster.start(2);
