@@ -1,5 +1,6 @@
 /** Requests share one connection per peer. A relay between the instances counts and breaks it. */
 import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { once } from 'node:events';
 import type { AddressInfo, Socket } from 'node:net';
 import { connect, createServer } from 'node:net';
@@ -22,11 +23,21 @@ import {
 } from '../../../../src/extensions/peers/transport/transport.ts';
 import type { TestTransport } from '../../../support/conformance/transport.ts';
 import { isPeerError, startTransport } from '../../../support/conformance/transport.ts';
+import { freePort } from '../../../support/machine/free-port.ts';
 import { network } from '../../../support/peers/networks.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
 function portOf(address: string): number {
   return Number(address.split(':')[1]);
+}
+
+/** Calls `listener` when the next new socket fails, before the owner of the socket learns of it. */
+function beforeNextSocketError(listener: () => void): void {
+  const onSocket = (message: unknown): void => {
+    unsubscribe('net.client.socket', onSocket);
+    (message as { socket: Socket }).socket.prependOnceListener('error', listener);
+  };
+  subscribe('net.client.socket', onSocket);
 }
 
 /** Forwards connections to an instance. */
@@ -39,14 +50,14 @@ class Relay {
     return `127.0.0.1:${(this.server.address() as AddressInfo).port}`;
   }
 
-  async start(target: string): Promise<void> {
+  async start(target: string, port = 0): Promise<void> {
     this.server.on('connection', (accepted) => {
       const opened = connect(portOf(target), '127.0.0.1');
       accepted.on('error', () => {}).pipe(opened);
       opened.on('error', () => {}).pipe(accepted);
       this.connections.push({ accepted, opened });
     });
-    await once(this.server.listen(0, '127.0.0.1'), 'listening');
+    await once(this.server.listen(port, '127.0.0.1'), 'listening');
   }
 
   /** Stops forwarding on the existing connections, without notifying either side. */
@@ -123,6 +134,25 @@ for (const name of ['udp', 'tcp'] as const) {
 
       await assert.rejects(pending, isPeerError(true));
       await assert.rejects(ask('next'), isPeerError(true));
+    });
+
+    it('reach a peer that has just started, during a failing attempt to connect', async (t) => {
+      const port = await freePort();
+      const lateAddress = `127.0.0.1:${port}`;
+      const lateRelay = new Relay();
+      t.after(() => lateRelay.crash());
+
+      // The port opens after it has refused the attempt, but before the sender learns of that.
+      const younger = Promise.withResolvers<string>();
+      beforeNextSocketError(() => {
+        lateRelay.start(peer.address, port).catch(younger.reject);
+        younger.resolve(ask('younger', lateAddress));
+      });
+
+      const older = assert.rejects(ask('older', lateAddress), isPeerError(true));
+      const [response] = await Promise.all([younger.promise, older]);
+      assert.equal(response, 'younger');
+      assert.equal(lateRelay.connections.length, 1);
     });
 
     it('succeed after a reset if the peer still runs', async () => {
