@@ -38,6 +38,18 @@ export interface BlockTarget {
   readonly value?: string;
 }
 
+/** Returns all blocks of an instance. */
+type BlockReader = () => Promise<readonly ListedCustomer[]>;
+
+/** Reads the blocks on the first call, so that all arguments of a command share one list. */
+export function blockReader(admin: AdminListener): BlockReader {
+  let blocks: Promise<ListedCustomer[]> | undefined;
+  return () => {
+    blocks ??= listClients<ListedCustomer>(admin, '/v1/blocked');
+    return blocks;
+  };
+}
+
 /**
  * Returns the client that an argument names.
  * @param method PUT to block the client, or DELETE to unblock it
@@ -49,11 +61,12 @@ export async function targetOf(
   typed: string,
   method: 'PUT' | 'DELETE',
   admin: AdminListener,
+  readBlocks: BlockReader,
 ): Promise<BlockTarget> {
   const text = withoutNotes(typed);
   try {
     if ('value' in readBlockOrId(text)) return await literalTarget(text, method, admin);
-    return await lookUpTarget(text, method, admin);
+    return await lookUpTarget(text, method, admin, readBlocks);
   } catch (error) {
     if (!(error instanceof SluiceError) || !text.includes(',')) throw error;
 
@@ -110,9 +123,11 @@ async function lookUpTarget(
   text: string,
   method: 'PUT' | 'DELETE',
   admin: AdminListener,
+  readBlocks: BlockReader,
 ): Promise<BlockTarget> {
   // A block can outlast the record of its customer.
-  let matches = method === 'DELETE' && HASHED.test(text) ? await blocksOfHash(text, admin) : [];
+  const mayNameBlock = method === 'DELETE' && HASHED.test(text);
+  let matches = mayNameBlock ? blocksOfHash(text, await readBlocks()) : [];
   let cause = NO_CUSTOMER;
   try {
     if (matches.length === 0) matches = await findCustomersAndTeams(admin, text);
@@ -160,11 +175,7 @@ async function findCustomersAndTeams(
   return [...teams, ...clients];
 }
 
-async function blocksOfHash(
-  hash: string,
-  admin: AdminListener,
-): Promise<readonly ListedCustomer[]> {
-  const blocks = await listClients<ListedCustomer>(admin, '/v1/blocked');
+function blocksOfHash(hash: string, blocks: readonly ListedCustomer[]): readonly ListedCustomer[] {
   const ofHash = blocks.filter(({ client }) => client.endsWith(`=${hash}`));
   // The list has a client twice if both a record and the configuration file block it.
   return [...new Map(ofHash.map((block) => [block.client, block])).values()];

@@ -10,6 +10,7 @@ import { describe, it } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import { callAdmin } from '../../src/cli/admin-client.ts';
 import { parseAdminFlag } from '../../src/cli/admin-listener.ts';
+import { hashText } from '../../src/request/keys/key-hash.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
 import { ANY_PORTS, runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
@@ -110,6 +111,30 @@ describe('SLUICE_ADMIN_TOKEN', () => {
       assert.match(stderr, expected);
       assert.doesNotMatch(stderr, /secret/);
     }
+  });
+});
+
+describe('sluice unblock', () => {
+  it('reads the list of blocks once for all hashes', async () => {
+    await using app = await startInProcess(SHOP);
+    const paths: (string | undefined)[] = [];
+    await using proxy = createHttpServer((incoming, outgoing) => {
+      const { url, method, headers } = incoming;
+      paths.push(url);
+      incoming.pipe(
+        forward(`${app.adminUrl}${url}`, { method, headers }, (reply) =>
+          reply.pipe(outgoing.writeHead(reply.statusCode ?? 502)),
+        ),
+      );
+    });
+    await once(proxy.listen(0, '127.0.0.1'), 'listening');
+    const admin = ['--admin', `127.0.0.1:${(proxy.address() as AddressInfo).port}`];
+
+    const keys = ['first-key', 'second-key', 'third-key'];
+    await runSluice(['block', ...keys.map((key) => `header:x-api-key=${key}`), ...admin]);
+    const { code, stderr } = await runSluice(['unblock', ...keys.map(hashText), ...admin]);
+    assert.deepEqual([code, stderr], [0, '']);
+    assert.equal(paths.filter((path) => path === '/v1/blocked').length, 1);
   });
 });
 
