@@ -1,7 +1,9 @@
 /** Normalizes IP addresses, and matches them against address blocks. */
 import { BlockList, isIPv6 } from 'node:net';
 import ipaddr from 'ipaddr.js';
+import { BoundedCache } from '../bounded-cache.ts';
 import { SluiceError } from '../errors.ts';
+import { detached } from '../text/detached.ts';
 
 /** The widths of addresses, which are also the prefix lengths that keep all their bits. */
 export const IPV4_BITS = 32;
@@ -13,6 +15,10 @@ const IPV4_DOTS = 3;
 const OCTET_VALUES = 256;
 const DOT = '.'.charCodeAt(0);
 const DIGIT_0 = '0'.charCodeAt(0);
+const MAX_IPV6_LENGTH = 'ffff:ffff:ffff:ffff:ffff:ffff:255.255.255.255'.length;
+
+/** Parsing an IPv6 address takes longer than a decision in memory, and most clients come back. */
+const recentIpv6 = new BoundedCache<string, string>(4_000);
 
 /**
  * Returns the canonical text of an address, or `undefined` if the text is not an address. That is
@@ -25,12 +31,17 @@ export function canonicalIp(text: string): string | undefined {
 
   const zone = text.indexOf('%');
   const plain = zone === -1 ? text : text.slice(0, zone);
+  const known = recentIpv6.get(plain);
+  if (known !== undefined) return known;
+
   const address = parseIpv6(plain);
   if (address === undefined) return undefined;
 
-  return address.isIPv4MappedAddress()
+  const canonical = address.isIPv4MappedAddress()
     ? address.toIPv4Address().toString()
     : address.toRFC5952String();
+  if (plain.length <= MAX_IPV6_LENGTH) recentIpv6.set(detached(plain), canonical);
+  return canonical;
 }
 
 /** Returns `undefined` for an invalid address. Asking `isValid` first would parse it twice. */
