@@ -15,6 +15,14 @@ interface Bucket {
   requests: number;
 }
 
+/** The last minute in which a key was active. */
+interface Minute {
+  /** The oldest bucket comes first. */
+  readonly buckets: Bucket[];
+  /** The sum of the buckets. */
+  requests: number;
+}
+
 const KEYS_SHOWN = 5;
 const WINDOW_SECONDS = 60;
 /** Bounds the memory. A key may be forgotten if 10,000 others come between two of its requests. */
@@ -25,8 +33,7 @@ const KEYS_FOLLOWED = 20_000;
  * because a limit also sees a burst that spans two minutes of the clock.
  */
 export class BusiestKeys {
-  /** The buckets of the last minute in which each key was active, the oldest first. */
-  readonly #buckets = new BoundedCache<string, Bucket[]>(KEYS_FOLLOWED);
+  readonly #minutes = new BoundedCache<string, Minute>(KEYS_FOLLOWED);
   #peaks: readonly KeyPeak[] = [];
 
   /** The highest peaks so far, in descending order. The earlier peak wins a tie. */
@@ -37,7 +44,10 @@ export class BusiestKeys {
   /** Counts a request at a time in Unix milliseconds. Times must not go back. */
   add(at: number, key: string): void {
     const requests = this.#count(Math.floor(at / 1_000), key);
-    const toBeat = this.#peaks.find((peak) => peak.key === key) ?? this.#peaks[KEYS_SHOWN - 1];
+    const lowest = this.#peaks[KEYS_SHOWN - 1];
+    if (lowest !== undefined && requests <= lowest.requests) return;
+
+    const toBeat = this.#peaks.find((peak) => peak.key === key) ?? lowest;
     if (toBeat !== undefined && requests <= toBeat.requests) return;
 
     const others = this.#peaks.filter((peak) => peak !== toBeat);
@@ -47,12 +57,21 @@ export class BusiestKeys {
 
   /** Counts a request, and returns the requests of its key in the last minute. */
   #count(second: number, key: string): number {
-    const known = this.#buckets.get(key) ?? [];
-    const buckets = known.filter((bucket) => bucket.second > second - WINDOW_SECONDS);
+    let minute = this.#minutes.get(key);
+    if (minute === undefined) {
+      minute = { buckets: [], requests: 0 };
+      this.#minutes.set(key, minute);
+    }
+
+    const { buckets } = minute;
+    while (buckets[0] !== undefined && buckets[0].second <= second - WINDOW_SECONDS) {
+      minute.requests -= buckets[0].requests;
+      buckets.shift();
+    }
     const last = buckets.at(-1);
     if (last?.second === second) last.requests += 1;
     else buckets.push({ second, requests: 1 });
-    this.#buckets.set(key, buckets);
-    return buckets.reduce((sum, { requests }) => sum + requests, 0);
+    minute.requests += 1;
+    return minute.requests;
   }
 }

@@ -15,6 +15,8 @@ export type GapReport = NonNullable<ReturnType<LimitGaps['report']>>;
 export class LimitGaps {
   readonly #limit: LimitConfig;
   readonly #isHostKnown: boolean;
+  /** The sources that `match` and `except` read. */
+  readonly #conditionSources: readonly KeySource[];
   readonly #missing = new Set<string>();
   /** The sources of the key that the log has lacked for a request. */
   readonly #unknownSources = new Set<KeySource>();
@@ -36,6 +38,7 @@ export class LimitGaps {
   constructor(limit: LimitConfig, isHostKnown: boolean) {
     this.#limit = limit;
     this.#isHostKnown = isHostKnown;
+    this.#conditionSources = [...limit.match, ...limit.except].flat().flatMap(({ part }) => part);
   }
 
   /** Records what the log lacks for a request. Returns true if the limit cannot decide on it. */
@@ -93,13 +96,14 @@ export class LimitGaps {
 
   /** Records what `match` and `except` read but the log lacks. Returns true if there is any. */
   #recordConditionGaps(entry: LogEntry): boolean {
-    const { match, except } = this.#limit;
-    const missing = [...match, ...except]
-      .flat()
-      .flatMap(({ part }) => part)
-      .flatMap((source) => missingFor(source, entry, this.#isHostKnown) ?? []);
-    for (const name of missing) this.#missing.add(name);
-    return missing.length > 0;
+    let hasGap = false;
+    for (const source of this.#conditionSources) {
+      const missing = missingFor(source, entry, this.#isHostKnown);
+      if (missing === undefined) continue;
+      this.#missing.add(missing);
+      hasGap = true;
+    }
+    return hasGap;
   }
 
   /** Returns true if the log lacks the address that would stand in for a missing key. */

@@ -22,7 +22,9 @@ export class StaticFiles {
 
   /** Counts a request if it asks for a static file, and returns whether it does. */
   record({ method, target }: LogEntry): boolean {
-    const [path = ''] = splitTarget(target).target.split('?', 1);
+    const pathAndQuery = splitTarget(target).target;
+    const queryStart = pathAndQuery.indexOf('?');
+    const path = queryStart === -1 ? pathAndQuery : pathAndQuery.slice(0, queryStart);
     if ((method !== 'GET' && method !== 'HEAD') || !STATIC_EXTENSION.test(path)) return false;
 
     this.#requests += 1;

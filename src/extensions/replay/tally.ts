@@ -64,9 +64,12 @@ export class Tally {
       if (isDenied) counts.denied += 1;
     }
     for (const { limit, key } of checked) this.#limits.get(limit)?.addChecked(key);
-    for (const limit of [...denied, ...shadowDenied]) {
-      this.#limits.get(limit)?.addDenied(at, checked.find((each) => each.limit === limit)?.key);
-    }
+    for (const limit of denied) this.#addDenial(at, limit, decision);
+    for (const limit of shadowDenied) this.#addDenial(at, limit, decision);
+  }
+
+  #addDenial(at: number, limit: string, { checked }: ReplayDecision): void {
+    this.#limits.get(limit)?.addDenied(at, checked.find((each) => each.limit === limit)?.key);
   }
 
   /** Returns the statistics of all decisions so far. */
@@ -85,7 +88,7 @@ export class Tally {
 /** Keys counted for each limit: no count is more than 1/512 of all requests too high. */
 const KEYS_FOLLOWED = 512;
 /** Maximum number of distinct keys. */
-const KEYS_COUNTED = 200_000;
+export const KEYS_COUNTED = 200_000;
 const KEYS_SHOWN = 20;
 
 class LimitTally {
@@ -108,8 +111,7 @@ class LimitTally {
 
   addChecked(key: string): void {
     this.#checked += 1;
-    this.#topChecked.add(key);
-    if (this.#keys.size < KEYS_COUNTED) this.#keys.add(key);
+    countKey(key, this.#topChecked, this.#keys);
   }
 
   /**
@@ -125,8 +127,7 @@ class LimitTally {
       this.#checked += 1;
       return;
     }
-    this.#topDenied.add(key);
-    if (this.#deniedKeys.size < KEYS_COUNTED) this.#deniedKeys.add(key);
+    countKey(key, this.#topDenied, this.#deniedKeys);
   }
 
   report() {
@@ -152,6 +153,13 @@ class LimitTally {
       topRequested: this.#topChecked.summary().keys.slice(0, KEYS_SHOWN),
     };
   }
+}
+
+/** Adds a key to the ranking, and to the distinct keys unless the ranking has seen it before. */
+function countKey(key: string, ranking: SpaceSaving, distinct: Set<string>): void {
+  const ranked = ranking.add(key);
+  const isRepeated = ranked !== undefined && ranked.count - ranked.error > 1;
+  if (!isRepeated && distinct.size < KEYS_COUNTED) distinct.add(key);
 }
 
 /** The span of time with the most events. */
@@ -234,8 +242,11 @@ export class Timeline {
     const index = Math.floor(at / this.#bucketMs);
     this.#first = Math.min(this.#first, index);
     this.#last = Math.max(this.#last, index);
-    const bucket = this.#buckets.get(index) ?? { requests: 0, denied: 0 };
-    this.#buckets.set(index, bucket);
+    let bucket = this.#buckets.get(index);
+    if (bucket === undefined) {
+      bucket = { requests: 0, denied: 0 };
+      this.#buckets.set(index, bucket);
+    }
     bucket.requests += requests;
     bucket.denied += denied;
   }

@@ -85,9 +85,12 @@ export class LocalStrategy implements Strategy {
   }
 
   async start(): Promise<void> {
-    this.#sweeper = this.#clock.every(SWEEP_MS, () =>
-      this.#counters.dropExpired(this.#clock.now(), SWEEP_STEPS),
-    );
+    this.#sweeper = this.#clock.every(SWEEP_MS, () => this.sweep());
+  }
+
+  /** Visits the next counters, and removes those that have expired. */
+  protected sweep(): void {
+    this.#counters.dropExpired(this.#clock.now(), SWEEP_STEPS);
   }
 
   /** Stops removing expired counters. Later checks are still counted. */

@@ -27,9 +27,9 @@ export function parseCombinedLine(line: string): ParsedLine {
 
   // After a virtual host, the address is the second word. The user's name, at the end, may contain
   // spaces.
-  const [first = '', second = ''] = line.slice(0, open).split(' ', 2);
+  const first = line.slice(0, line.indexOf(' '));
   const address = canonicalIp(first);
-  const client = address ?? canonicalIp(second);
+  const client = address ?? canonicalIp(line.slice(0, open).split(' ', 2)[1] ?? '');
   if (client === undefined) return { error: 'no client address at the start' };
   if (address === undefined && normalizeHost(first) === undefined) {
     return { error: 'unknown prefix before the client address' };
@@ -41,7 +41,9 @@ export function parseCombinedLine(line: string): ParsedLine {
 
   const request = quoted(line, close + '] '.length);
   if (request === undefined) return { error: 'unterminated "request"' };
-  const [, method, target] = REQUEST_LINE.exec(request.text) ?? [];
+  const requestLine = REQUEST_LINE.exec(request.text);
+  const method = requestLine?.[1];
+  const target = requestLine?.[2];
   if (method === undefined || target === undefined) {
     return { error: `invalid request: "${request.text.slice(0, MAX_QUOTED)}"` };
   }

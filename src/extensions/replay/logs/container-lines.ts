@@ -32,6 +32,8 @@ export class ContainerLines {
       return whole === undefined ? [] : [whole];
     }
 
+    if (!SOURCE.test(line) && !TIME.test(line)) return [line];
+
     const withoutSource = line.replace(SOURCE, '');
     const withoutTime = withoutSource.replace(TIME, '');
     const readings = withoutSource === line ? [line] : [line, withoutSource];

@@ -1,4 +1,5 @@
 /** Makes the memory of a log entry predictable, because sorting holds tens of thousands of them. */
+import { detached as copyOf } from '../../../base/text/detached.ts';
 import type { LogEntry } from './log-entry.ts';
 
 /** The memory of a header apart from its name and its value, expressed in characters. */
@@ -42,9 +43,4 @@ export function charactersOf({ method, target, host, headers, known, masked }: L
   for (const name of masked) characters += HEADER_OVERHEAD + name.length;
   if (known !== 'all') for (const name of known) characters += name.length;
   return characters;
-}
-
-/** V8 copies joined strings before it slices them. This is faster than a copy through a Buffer. */
-function copyOf(text: string): string {
-  return ` ${text}`.slice(1);
 }

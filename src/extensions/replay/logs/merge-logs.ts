@@ -7,13 +7,16 @@ export interface UnreadLog {
   /** The time of its first request in Unix milliseconds, or negative infinity if it is unknown. */
   readonly startMs: number;
   /** Yields the requests of each piece of the log. The first call of `next` opens the log. */
-  readonly pieces: AsyncGenerator<Iterator<LoggedRequest, undefined>, undefined>;
+  readonly pieces: AsyncGenerator<NextRequest, undefined>;
 }
+
+/** Returns the next request of a piece, or undefined at its end. */
+type NextRequest = () => LoggedRequest | undefined;
 
 /** The position of the merge in one log. */
 interface Cursor {
   readonly pieces: UnreadLog['pieces'];
-  piece: Iterator<LoggedRequest, undefined> | undefined;
+  piece: NextRequest | undefined;
   /** The next request, which is undefined until it has been read. */
   request: LoggedRequest | undefined;
   atMs: number;
@@ -43,7 +46,7 @@ export async function* mergeLogs(logs: readonly UnreadLog[]): AsyncGenerator<Log
   try {
     for (let cursor = cursors.first; cursor !== undefined; cursor = cursors.first) {
       if (cursor.request !== undefined) batch.push(cursor.request);
-      cursor.request = cursor.piece?.next().value;
+      cursor.request = cursor.piece?.();
       if (cursor.request === undefined || batch.length >= BATCH_SIZE) {
         yield batch;
         batch = [];
@@ -56,7 +59,7 @@ export async function* mergeLogs(logs: readonly UnreadLog[]): AsyncGenerator<Log
         cursor.atMs = cursor.request.entry.atMs;
         cursor.sequence = sequence++;
         // This moves the cursor to its new place in the heap.
-        cursors.put(cursor);
+        if (cursors.size > 1) cursors.put(cursor);
       }
     }
   } finally {
