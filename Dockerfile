@@ -15,10 +15,8 @@ FROM ${NODE_IMAGE} AS build
 ARG NODE=/usr/local/bin/node
 WORKDIR /build
 COPY package.json package-lock.json ./
-# Install scripts do not run. The exception is the script of the npm package "node", which downloads
-# Node.js: it runs if NODE is not in the image.
-RUN npm ci --ignore-scripts --no-audit --no-fund \
- && if [ ! -x "$NODE" ]; then npm rebuild node; fi
+COPY tools/node/package.json ./tools/node/
+RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tools/build.ts ./tools/
 COPY lua ./lua
 COPY src ./src

@@ -23,7 +23,7 @@ jobs:
       - uses: actions/setup-node@820762786026740c76f36085b0efc47a31fe5020 # v7.0.0
         with:
           node-version: 24
-      # --include replaces include=dev of .npmrc, which would override --omit.
+      # --include replaces the `include` of .npmrc, which would override --omit.
       - name: Audit the packages that Sluice ships
         run: npm audit --omit=dev --include=prod
       - name: Audit the development tools for severe vulnerabilities

@@ -1,7 +1,7 @@
 name: Newest Node.js
 
 # Runs tests with the newest release of a major version of Node.js, instead of the version that
-# package.json pins. The workflows Nightly and Release call this one.
+# tools/node/package.json pins. The workflows Nightly and Release call this one.
 on:
   workflow_call:
     inputs:

@@ -110,8 +110,8 @@ describe('bin/sluice.cjs, which npm start runs', { concurrency: 2 }, () => {
         stdout: '',
         stderr:
           'sluice: Node.js 22.21.0 is too old, 24.0 or later is required ' +
-          '(use npm run sluice -- COMMAND; ' +
-          'if that fails too, first run npm ci --ignore-scripts=false)\n',
+          '(install a newer one, or run npm ci --ignore-scripts=false, which adds one ' +
+          'for npm scripts such as npm run sluice -- COMMAND, except on an Intel Mac)\n',
       },
     );
   });

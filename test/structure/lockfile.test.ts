@@ -1,7 +1,7 @@
 /** Checks that package-lock.json describes a complete installation. */
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
+import lock from '../../package-lock.json' with { type: 'json' };
 
 interface Lockfile {
   readonly packages: Readonly<
@@ -13,12 +13,16 @@ describe('package-lock.json', () => {
   // npm omits a platform's package from the lock file if the registry does not have it. `npm ci`
   // then fails on that platform.
   it('contains the optional dependencies of all platforms', () => {
-    const text = readFileSync(new URL('../../package-lock.json', import.meta.url), 'utf8');
-    const { packages } = JSON.parse(text) as Lockfile;
+    const { packages } = lock as Lockfile;
     const missing = Object.entries(packages).flatMap(([at, { optionalDependencies = {} }]) =>
       Object.keys(optionalDependencies).filter((name) => !isInstalledFor(packages, at, name)),
     );
     assert.deepEqual(missing, []);
+  });
+
+  it('has one version of Node.js for all platforms', () => {
+    const versions = Object.values(lock.packages['tools/node'].optionalDependencies);
+    assert.equal(new Set(versions).size, 1, versions.join(', '));
   });
 });
 

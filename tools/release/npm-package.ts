@@ -1,6 +1,7 @@
 /**
  * Builds the archive of the npm package. The package.json of the repository lists all that the
- * sources need. The package contains bundles instead, so it gets a manifest of its own.
+ * sources need. The package contains bundles instead, so it gets a manifest of its own. All other
+ * files are the same as in an installation from git.
  */
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -11,8 +12,12 @@ import { Command } from 'commander';
 import manifest from '../../package.json' with { type: 'json' };
 import { buildBundles } from '../build.ts';
 
-/** What the package contains besides its bundles and its manifest. */
-const COPIED = ['bin', 'config/examples', 'README.md', 'CHANGELOG.md', 'LICENSE'];
+const BUNDLES = 'dist';
+
+/** Builds the bundles of the package whose package.json is in `folder`. */
+export async function buildPackageBundles(folder: string): Promise<void> {
+  await buildBundles(join(folder, BUNDLES), { includesNode: false });
+}
 
 /**
  * Writes the archive into the folder `output`, and returns its path.
@@ -23,9 +28,10 @@ const COPIED = ['bin', 'config/examples', 'README.md', 'CHANGELOG.md', 'LICENSE'
 export async function buildNpmPackage(output: string, repositoryUrl?: string): Promise<string> {
   const folder = mkdtempSync(join(tmpdir(), 'sluice-npm-'));
   try {
-    await buildBundles(join(folder, 'dist'), { includesNode: false });
+    await buildPackageBundles(folder);
 
-    for (const path of COPIED) cpSync(path, join(folder, path), { recursive: true });
+    const copied = manifest.files.filter((path) => path !== BUNDLES);
+    for (const path of copied) cpSync(path, join(folder, path), { recursive: true });
     const published = JSON.stringify(publishedManifest(repositoryUrl), undefined, 2);
     writeFileSync(join(folder, 'package.json'), `${published}\n`);
 

@@ -94,7 +94,7 @@ class ImageStore {
       ...mounts.flatMap((mount) => ['--volume', mount]),
       `--build-arg=NODE_IMAGE=${this.#baseImage('node', layOutBuilder)}`,
       `--build-arg=BASE_IMAGE=${this.#baseImage('cc', layOutRuntime)}`,
-      '--build-arg=NODE=/build/node_modules/node/bin/node',
+      `--build-arg=NODE=/build/node_modules/node-linux-${process.arch}/bin/node`,
       '.',
     );
   }
