@@ -59,7 +59,7 @@ function ipv4Network(address: string, prefix: number): string {
 }
 
 /** Returns the eight groups of an IPv6 address. The last group may be empty instead of 0. */
-function groupsOf(address: string): string[] {
+export function groupsOf(address: string): string[] {
   const gap = address.indexOf('::');
   if (gap === -1) return address.split(':');
 

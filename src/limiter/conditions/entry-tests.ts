@@ -9,6 +9,7 @@
  */
 import assert from 'node:assert/strict';
 import { IPV6_BITS } from '../../base/network/ip-address.ts';
+import { GlobIndex } from '../../base/text/glob-index.ts';
 import { compileGlob } from '../../base/text/patterns.ts';
 import { percentDecoded } from '../../base/text/percent-decoding.ts';
 import type { ConditionEntry } from '../../config/conditions.ts';
@@ -176,8 +177,9 @@ function keyMatcher(patterns: readonly string[], reader: KeyReader): OverrideLoo
 }
 
 function anyGlob(patterns: readonly string[]): (text: string) => boolean {
-  const globs = patterns.map(compileGlob);
-  return (text) => globs.some((matches) => matches(text));
+  const globs = new GlobIndex<(text: string) => boolean>();
+  for (const pattern of patterns) globs.add(pattern.split('*'), compileGlob(pattern));
+  return (text) => globs.find(text, (matches) => matches(text)) !== undefined;
 }
 
 /** Compiles the folded patterns that are integers or booleans. */

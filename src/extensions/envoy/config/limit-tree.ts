@@ -5,6 +5,7 @@
  */
 import assert from 'node:assert/strict';
 import { SluiceError } from '../../../base/errors.ts';
+import { GlobIndex } from '../../../base/text/glob-index.ts';
 import { cutIfLong, hashIfLong } from '../../../base/text/long-text.ts';
 import { compileGlob } from '../../../base/text/patterns.ts';
 
@@ -102,7 +103,7 @@ export class LimitTree {
     const level = this.#domains.get(domain) ?? {
       config: undefined,
       children: new Map(),
-      patterns: [],
+      patterns: new GlobIndex(),
     };
     this.#domains.set(domain, level);
     this.#addTo(level, descriptors, domain);
@@ -120,9 +121,9 @@ export class LimitTree {
       const error = children.has(name) ? 'this descriptor exists twice' : errorOf(config);
       if (error !== undefined) throw new SluiceError('SLUICE_CONFIG_INVALID', `${path}: ${error}`);
 
-      const level: Level = { config, children: new Map(), patterns: [] };
+      const level: Level = { config, children: new Map(), patterns: new GlobIndex() };
       children.set(name, level);
-      if (value.includes('*')) patterns.push({ matches: compileGlob(name), level });
+      if (value.includes('*')) patterns.add(name.split('*'), { matches: compileGlob(name), level });
 
       if (limit !== undefined) {
         const numbers = `unit=${UNITS[limit.unit]} requests_per_unit=${limit.units}`;
@@ -205,7 +206,10 @@ type DescriptorEntry = Pick<DescriptorConfig, 'key' | 'value'>;
 interface Level {
   readonly config: DescriptorConfig | undefined;
   readonly children: Map<string, Level>;
-  readonly patterns: { readonly matches: (name: string) => boolean; readonly level: Level }[];
+  readonly patterns: GlobIndex<{
+    readonly matches: (name: string) => boolean;
+    readonly level: Level;
+  }>;
 }
 
 /** Tries the value, then the patterns in the order of the file, then the key alone. */
@@ -215,7 +219,9 @@ function childFor(
 ): Level | undefined {
   const name = `${key}_${value}`;
   return (
-    children.get(name) ?? patterns.find(({ matches }) => matches(name))?.level ?? children.get(key)
+    children.get(name) ??
+    patterns.find(name, ({ matches }) => matches(name))?.level ??
+    children.get(key)
   );
 }
 
