@@ -1,9 +1,9 @@
 /** The index finds what a test of each glob would find, and tests few of them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { seededRandom } from '../../../src/base/random.ts';
 import { GlobIndex } from '../../../src/base/text/glob-index.ts';
 import { compileGlob } from '../../../src/base/text/patterns.ts';
-import { seededRandom } from '../../../src/base/random.ts';
 import { randomSeeds } from '../../support/inputs/random-runs.ts';
 
 function indexOf(globs: readonly string[]): GlobIndex<string> {

@@ -1,6 +1,7 @@
 /** Measures the CPU time of servers, commands and functions, in microseconds. It needs Linux. */
+import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { readdirSync, readFileSync } from 'node:fs';
+import { globSync, readFileSync } from 'node:fs';
 import { text } from 'node:stream/consumers';
 import { spawnOwned } from '../../../test/support/machine/child.ts';
 import { processTree } from '../../../test/support/machine/descendants.ts';
@@ -18,6 +19,7 @@ export async function cpuTimeOfServers(
   work: () => Promise<unknown>,
 ): Promise<number> {
   const before = timesOfThreads(pids);
+  assert(before.size > 0, 'the servers must be running, and Linux must provide schedstat in /proc');
   await work();
 
   let nanoseconds = 0;
@@ -31,12 +33,22 @@ export async function cpuTimeOfServers(
 function timesOfThreads(pids: readonly number[]): Map<string, number> {
   const times = new Map<string, number>();
   for (const pid of pids.flatMap(processTree)) {
-    for (const thread of readdirSync(`/proc/${pid}/task`)) {
-      const schedstat = readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'latin1');
-      times.set(thread, Number.parseInt(schedstat, 10));
+    for (const thread of globSync(`/proc/${pid}/task/*`)) {
+      try {
+        times.set(thread, Number.parseInt(readFileSync(`${thread}/schedstat`, 'latin1'), 10));
+      } catch {
+        // The thread has just ended.
+      }
     }
   }
   return times;
+}
+
+/** Returns the CPU time that this process and all its children use while `work` runs. */
+export async function cpuTimeOfEverything(work: () => Promise<unknown>): Promise<number> {
+  const before = cpuTimeOfFinishedChildren();
+  const running = await cpuTimeOfServers([process.pid], work);
+  return running + cpuTimeOfFinishedChildren() - before;
 }
 
 /** What a program has printed, and what it has cost. */

@@ -1,5 +1,6 @@
 /** Starts the Sluice that a row measures, and sends it requests over HTTP/1.1. */
-import type { RequestOptions } from '../../../test/support/clients/http.ts';
+import { dirname, join } from 'node:path';
+import type { Reply, RequestOptions } from '../../../test/support/clients/http.ts';
 import { formatRequest, HttpConnection } from '../../../test/support/clients/http.ts';
 import type { Gateway } from '../../../test/support/instances/gateway-process.ts';
 import { startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
@@ -14,7 +15,8 @@ export async function startGateway(context: Context, config: object): Promise<Ga
   const gateway = await startAsChildProcess({
     program: [process.execPath, context.main],
     cwd: context.dir,
-    env: { NODE_ENV: 'production' },
+    // The cache shortens each start, like the one that the command `sluice` has.
+    env: { NODE_ENV: 'production', NODE_COMPILE_CACHE: join(dirname(context.main), 'cache') },
     config: { log: { level: 'warn', access: 'off' }, ...config },
   });
   context.cleanup.defer(() => gateway.kill9());
@@ -27,13 +29,17 @@ export interface Load {
   readonly requests: readonly Omit<RequestOptions, 'port'>[];
   /** The status that each response must have. The default is 200. */
   readonly status?: number;
+  /** Whether each response must have a `RateLimit` header, or must not. By default, both pass. */
+  readonly isLimited?: boolean | undefined;
   readonly connections?: number;
+  /** Other servers whose CPU time counts, such as Redis. */
+  readonly otherPids?: readonly number[];
 }
 
 /** Measures a server's CPU time for one request on an open connection. */
 export function sampleRequests(
   { pid, port }: Pick<Gateway, 'pid' | 'port'>,
-  { requests, status = 200, connections = CONNECTIONS }: Load,
+  { requests, status = 200, isLimited, connections = CONNECTIONS, otherPids = [] }: Load,
 ): Sampler {
   const nextRequest = roundRobin(requests.map((request) => formatRequest({ ...request, port })));
   const send = async (connection: HttpConnection): Promise<void> => {
@@ -41,6 +47,9 @@ export function sampleRequests(
     const reply = await connection.readReply();
     if (reply.status !== status || !reply.complete) {
       throw new Error(`expected ${status}, but got ${reply.status}: ${reply.text().slice(0, 300)}`);
+    }
+    if (isLimited !== undefined && isLimited !== hasLimit(reply)) {
+      throw new Error(isLimited ? 'no limit has applied' : 'a limit has applied');
     }
   };
 
@@ -51,8 +60,13 @@ export function sampleRequests(
       const connection = open.use(await HttpConnection.open(port));
       clients.push(() => send(connection));
     }
-    return await sampleServers([pid], clients)(durationMs);
+    return await sampleServers([pid, ...otherPids], clients)(durationMs);
   };
+}
+
+/** Whether a limit has counted the request. */
+export function hasLimit(reply: Reply): boolean {
+  return reply.header('ratelimit') !== undefined;
 }
 
 /** Returns a function that returns the next item, and starts again after the last item. */

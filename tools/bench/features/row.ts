@@ -27,6 +27,8 @@ export interface Context {
   readonly dir: string;
   /** Stops the servers that are added to it, after the measurement. */
   readonly cleanup: AsyncDisposableStack;
+  /** Stops the servers that several rows share, after the last row. */
+  readonly runCleanup: AsyncDisposableStack;
   /** The bundled `main.js` of the Sluice that is measured. The library is in the same directory. */
   readonly main: string;
 }
@@ -58,6 +60,11 @@ export interface Row {
   readonly maxRounds?: number;
   /** Each sample starts a new process, so a warm-up would have no effect. */
   readonly isCold?: boolean;
+  /**
+   * The CPU time of the warm-up of each side, including its clients. An operation that runs much
+   * code for a few microseconds needs more than the default.
+   */
+  readonly warmUpMs?: number;
   /** Creates the input and starts the servers. Its CPU time does not count. */
   prepare(context: Context): Comparison | Promise<Comparison>;
 }
