@@ -1,5 +1,4 @@
-/** Ends a listener without losing the requests that are in flight or on their way. */
-import type { Server } from 'node:net';
+/** Ends the connections of a gateway without losing requests that are in flight or on their way. */
 import type { ActiveList } from '../base/active-list.ts';
 import type { Clock } from '../base/clock.ts';
 import { sleep } from '../base/clock.ts';
@@ -18,9 +17,9 @@ const MAX_GRACE_SHARE = 0.25;
 const BILLING_MS = 500;
 
 /**
- * Closes the listening socket immediately, and idle connections after a short grace period. A load
- * balancer may be sending a request on one of them, and closing it would cause a 502 (HAProxy issue
- * 1506).
+ * Ends the connections after the listeners have closed. Idle connections get a short grace period.
+ * A load balancer may be sending a request on one of them, and closing it would cause a 502
+ * (HAProxy issue 1506).
  *
  * LLM calls whose clients have left are awaited too, because their usage belongs on an invoice.
  * Other abandoned calls end with the last connection.
@@ -28,13 +27,11 @@ const BILLING_MS = 500;
  * @returns whether all clients got their responses within `timeoutMs`; the others are aborted
  */
 export async function shutDown(
-  server: Server,
   clock: Clock,
   connections: ReadonlySet<ClientConnection>,
   active: ActiveList<Exchange>,
   timeoutMs: number,
 ): Promise<boolean> {
-  server.close();
   const graceMs = Math.min(MAX_GRACE_MS, timeoutMs * MAX_GRACE_SHARE);
   await poll(clock, timeoutMs, (waitedMs) => {
     // Timers run before input is read. After a stall, a connection with a request still looks idle.
