@@ -3,45 +3,25 @@
  * Bangladesh, and `EST` as the time of Panama, which has no daylight saving time.
  */
 import type { ParseResult } from './parse-result.ts';
+import { invalid } from './parse-result.ts';
 
 const HINT = 'use a name such as Europe/Berlin or UTC';
 
 /** Matches `BST` and `CEST`, but not the short names of zones, such as `Cuba` and `Japan`. */
 const ABBREVIATION = /^(?!UTC$|GMT$)(?:[A-Z]{2,3}|[A-Z]{2}[SD]T)$/;
 
-/** The zones that people usually mean by an abbreviation. */
-const USUAL_MEANINGS: readonly (readonly [abbreviation: RegExp, zone: string])[] = [
-  [/^(?:BST|GB)$/, 'Europe/London'],
-  [/^WES?T$/, 'Europe/Lisbon'],
-  [/^EES?T$/, 'Europe/Athens'],
-  [/^IST$/, 'Asia/Kolkata'],
-  [/^JST$/, 'Asia/Tokyo'],
-  [/^SGT$/, 'Asia/Singapore'],
-  [/^(?:KST|ROK)$/, 'Asia/Seoul'],
-  [/^PRC$/, 'Asia/Shanghai'],
-  [/^NZ(?:[SD]T)?$/, 'Pacific/Auckland'],
-  [/^AE[SD]?T$/, 'Australia/Sydney'],
-  [/^E[SD]?T$/, 'America/New_York'],
-  [/^C[SD]?T$/, 'America/Chicago'],
-  [/^M[SD]?T$/, 'America/Denver'],
-  [/^P[SD]?T$/, 'America/Los_Angeles'],
-];
-
 /** Calendar windows rely on offsets that are multiples of 15 minutes, and below 15 hours. */
 const REAL_OFFSET = /^[+-](?:0\d|1[0-4]):(?:00|15|30|45)$/;
 
 /** Reads a name of the IANA database, or an offset such as `+01:00`. Errors call it `shown`. */
 export function readTimeZone(name: string, shown: string): ParseResult<string> {
-  const upperCase = name.toUpperCase();
-  if (ABBREVIATION.test(upperCase)) {
-    const meaning = USUAL_MEANINGS.find(([abbreviation]) => abbreviation.test(upperCase));
+  if (ABBREVIATION.test(name.toUpperCase())) {
     const message = `${shown} is an abbreviation, and many abbreviations are ambiguous`;
-    const hint = meaning === undefined ? HINT : `use a name such as ${meaning[1]}`;
-    return { error: { code: 'bad-text', message, hint } };
+    return invalid('bad-text', message, HINT);
   }
 
   if (isTimeZone(name)) return { value: name };
-  return { error: { code: 'bad-text', message: `${shown} is not a time zone`, hint: HINT } };
+  return invalid('bad-text', `${shown} is not a time zone`, HINT);
 }
 
 function isTimeZone(name: string): boolean {

@@ -12,20 +12,11 @@ function errorOf(type: ValueType, value: string): string {
 }
 
 describe('a time zone', () => {
-  it('must not be an abbreviation, and the error names a zone to write instead', () => {
-    for (const [abbreviation, zone] of [
-      ['BST', 'Europe/London'],
-      ['bst', 'Europe/London'],
-      ['IST', 'Asia/Kolkata'],
-      ['EST', 'America/New_York'],
-      ['PDT', 'America/Los_Angeles'],
-      ['CEST', 'Europe/Berlin'],
-      ['ART', 'Europe/Berlin'],
-      ['NZ', 'Pacific/Auckland'],
-    ] as const) {
+  it('must not be an abbreviation, and the error has an example of a name', () => {
+    for (const abbreviation of ['BST', 'bst', 'IST', 'EST', 'PDT', 'CEST', 'ART', 'NZ']) {
       const error = errorOf('timeZone', abbreviation);
       assert.match(error, /is an abbreviation/, abbreviation);
-      assert.ok(error.includes(zone), error);
+      assert.match(error, /use a name such as Europe\/Berlin/, abbreviation);
     }
   });
 
