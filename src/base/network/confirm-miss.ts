@@ -27,7 +27,14 @@ export async function confirmMiss(miss: NodeJS.ErrnoException): Promise<boolean>
   return answers.every((answer) => answer.status === 'rejected' && isMiss(answer.reason));
 }
 
-/** Returns the names that a name may stand for, because a `Resolver` ignores search domains. */
+/**
+ * Returns the names that a name may stand for.
+ *
+ * A `Resolver` ignores search domains, and Node.js has no function that returns them, so this reads
+ * them from the file. Without them, users with short names would suffer, such as `api` in
+ * Kubernetes. A name server can deny that `api` exists while it fails for the full name, and the
+ * upstream would then lose all of its addresses during an outage of DNS.
+ */
 async function fullNamesOf(name: string): Promise<readonly string[]> {
   if (name.endsWith('.')) return [name];
 
