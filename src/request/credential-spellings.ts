@@ -238,10 +238,11 @@ function isCookieField(name: string): boolean {
 const COOKIE_END = /(;\s?|,|(?:[^!-~]|(?<!=)"|\\)(?=[^\0- =;,"\\\x7f-\uffff]+[^!-~]*=))/;
 const NOT_IN_NAMES = /[^\w!#$%&'*+.^`|~-]+/;
 
-/** Splits a Cookie field into a list in which cookies and separators alternate. */
-function splitCookies(value: string): string[] {
-  return value.split(COOKIE_END);
-}
+/**
+ * Splits a Cookie field into a list in which cookies and separators alternate. The limits and the
+ * forwarded field share the result.
+ */
+const splitCookies = rememberedLast((value: string): readonly string[] => value.split(COOKIE_END));
 
 /** Returns the last word of a cookie's name: servers ignore different characters around it. */
 function bareName(given: string): string {
