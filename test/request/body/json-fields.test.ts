@@ -218,9 +218,18 @@ test('visits few tokens of an array of numbers that no field needs', (t) => {
   assert.ok(next.mock.callCount() < 150, `${next.mock.callCount()} tokens`);
 });
 
+test('finds a mistake at any position in an array that it skips', () => {
+  for (const mistake of ['1 2', '1,,2', '1, ,2', '1/2', '1}']) {
+    for (let length = 1; length <= 16; length++) {
+      const text = `{"list":[0,${'1'.repeat(length)}${mistake},3.25,4.25,5],"a":7}`;
+      assert.equal(read(text, ['a']).state, 'invalid', text);
+    }
+  }
+});
+
 test('checks an array that it skips like an array that it reads, in pieces of any size', () => {
   const element = fc.constantFrom('1,', '-0.0625,', ' NaN,', '\n  2e-7,');
-  const other = fc.constantFrom(',', ' ', '1', ':', '/', 'é', '"],"', '[', ']', '{', '}', '{},');
+  const other = fc.constantFrom(',', ' ', '1 ', ':', '/', 'é', '"],"', '[', ']', '{', '}', '{},');
   const part = fc.oneof({ arbitrary: element, weight: 8 }, { arbitrary: other, weight: 1 });
   fc.assert(
     fc.property(
