@@ -38,6 +38,8 @@ const RATE = '1000000000/1d';
 const BY_USER = { key: 'body:user', rate: RATE };
 /** Calls with larger bodies are sent one after another, so that none waits for memory. */
 const MAX_PARALLEL_BYTES = 100_000;
+/** The feature of a row with a target warms two gateways up, and its result must be steady. */
+const TARGET_WARM_UP_MS = 2_000;
 
 function jsonResponse(body: string | Buffer, headers = {}): Response {
   return { headers: { ...JSON_TYPE, ...headers }, parts: [body] };
@@ -103,10 +105,9 @@ async function samplersOf(
 ): Promise<Record<'limited' | 'forwarded' | 'get', Sampler>> {
   const upstreams = await startUpstreamOf(context, call.response);
   const routes = [{ upstream: 'app', limits: ['measured'] }];
-  const [limited, plain] = await Promise.all([
-    startGateway(context, { upstreams, routes, limits: { measured: call.limit } }),
-    startGateway(context, { upstreams, routes: [{ upstream: 'app' }] }),
-  ]);
+  const limits = { measured: call.limit };
+  const limited = await startGateway(context, { upstreams, routes, limits });
+  const plain = await startGateway(context, { upstreams, routes: [{ upstream: 'app' }] });
   await checkCharge(limited.port, call);
 
   const bodies = [call.request.body ?? '', ...call.response.parts];
@@ -132,6 +133,7 @@ function readingRow(
     baseline: '`JSON.parse`',
     unit: 'kB',
     quickSize: Math.min(row.size, 10),
+    ...(row.target && { warmUpMs: TARGET_WARM_UP_MS }),
     ...row,
     async prepare(context) {
       const [call, baseline] = create(context.random, context.size);
@@ -163,7 +165,7 @@ function embeddingsRow(name: string, indent: number): Row {
 
 /** Returns a row that compares a call with the same call, or a GET, on a route without limits. */
 function callRow(
-  row: Pick<Row, 'name' | 'size' | 'target'>,
+  row: Pick<Row, 'name' | 'size' | 'target' | 'warmUpMs'>,
   baseline: 'forwarded' | 'get',
   create: (random: Random, size: number) => Call,
 ): Row {
@@ -178,12 +180,12 @@ function callRow(
   };
 }
 
+/** An LLM call runs so much code that V8 keeps compiling for tens of thousands of calls. */
+const LLM_CALL = { name: 'bodies/llm-call', size: 1, target: { usual: 3 }, warmUpMs: 10_000 };
 const UNZIPPING = { baseline: '`gunzipSync` and `JSON.parse`' };
 
 export const BODY_ROWS: readonly Row[] = [
-  callRow({ name: 'bodies/llm-call', size: 1, target: { usual: 3 } }, 'get', (random, size) =>
-    chatCall(random, inputs.chatRequest(random, size)),
-  ),
+  callRow(LLM_CALL, 'get', (random, size) => chatCall(random, inputs.chatRequest(random, size))),
   readingRow({ name: 'bodies/prompt', size: 400, target: { usual: 2 } }, (random, size) => {
     const json = inputs.chatRequest(random, size);
     return [chatCall(random, json), parsing(json)];
