@@ -399,6 +399,7 @@ test('a list has the first estimate of a period, even if it arrives during the r
   usage.add(TOTAL, used('beta', 0, '', 55));
   await pass(2);
 
-  const rows = (await Array.fromAsync(pages)).flat().flatMap((total) => total.usage);
+  const rows: KeyUsage[] = [];
+  for await (const page of pages) rows.push(...page.flatMap((total) => total.usage));
   assert.deepEqual(addUp(rows), addUp([used('acme', 7), used('beta', 0, '', 55)]));
 });
