@@ -41,7 +41,9 @@ function configWith(key: string, counts: readonly number[]): Config {
   );
   const upstreams = { site: { servers: ['http://127.0.0.1:1'] } };
   const routes = [{ name: 'all', upstream: 'site', limits: Object.keys(limits) }];
-  const loaded = loadConfig(JSON.stringify({ upstreams, routes, limits }), 'sluice.yaml', {});
+  // Only a trusted proxy can name a second path in X-Original-URL.
+  const settings = { trustedProxies: ['192.0.2.0/24'], upstreams, routes, limits };
+  const loaded = loadConfig(JSON.stringify(settings), 'sluice.yaml', {});
   assert.ok('config' in loaded, JSON.stringify(loaded));
   return loaded.config;
 }
