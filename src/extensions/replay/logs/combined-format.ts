@@ -5,7 +5,7 @@ import type { LogEntry, ParsedLine } from './log-entry.ts';
 import { isLoggedValue, NO_NAMES } from './log-entry.ts';
 import { parseLogTime } from './log-time.ts';
 
-/** The headers of the combined format, in the order in which they follow the request. */
+/** The headers of the combined format. */
 const COMBINED: ReadonlySet<string> = new Set(['referer', 'user-agent']);
 const WITH_FORWARDED: ReadonlySet<string> = new Set([...COMBINED, 'x-forwarded-for']);
 const REQUEST_LINE = /^([!#$%&'*+.^_`|~0-9A-Za-z-]+) (\S+)(?: HTTP\/\d(?:\.\d)?)?$/;
@@ -72,28 +72,18 @@ export function parseCombinedLine(line: string): ParsedLine {
 
 /** Reads the headers from the quoted fields that follow the index `start`. */
 function headersAfter(line: string, start: number): Pick<LogEntry, 'headers' | 'known'> {
-  const values: string[] = [];
-  let field = quoted(line, line.indexOf('"', start));
-  while (field !== undefined && values.length < WITH_FORWARDED.size) {
-    values.push(field.text);
-    field = quoted(line, field.end + 1);
-  }
-
-  const known = headerNamesOf(values);
+  const referer = quoted(line, line.indexOf('"', start));
+  const agent = referer && quoted(line, referer.end + 1);
   const headers: Record<string, string> = {};
-  let index = 0;
-  for (const name of known) {
-    const value = values[index++];
-    if (value !== undefined && isLoggedValue(value)) headers[name] = value;
-  }
-  return { headers, known };
-}
+  if (referer === undefined || agent === undefined) return { headers, known: NO_NAMES };
 
-/** Infers from the quoted fields of a line which headers its format contains. */
-function headerNamesOf(values: readonly string[]): ReadonlySet<string> {
-  if (values.length < COMBINED.size) return NO_NAMES;
-  const extra = values[COMBINED.size];
-  return extra !== undefined && ADDRESSES.test(extra) ? WITH_FORWARDED : COMBINED;
+  if (isLoggedValue(referer.text)) headers['referer'] = referer.text;
+  if (isLoggedValue(agent.text)) headers['user-agent'] = agent.text;
+
+  const extra = quoted(line, agent.end + 1)?.text;
+  if (extra === undefined || !ADDRESSES.test(extra)) return { headers, known: COMBINED };
+  if (isLoggedValue(extra)) headers['x-forwarded-for'] = extra;
+  return { headers, known: WITH_FORWARDED };
 }
 
 /**
@@ -101,7 +91,8 @@ function headerNamesOf(values: readonly string[]): ReadonlySet<string> {
  * closing quote. Returns undefined if no complete quoted text begins there.
  */
 function quoted(line: string, start: number): { text: string; end: number } | undefined {
-  if (line[start] !== '"') return undefined;
+  // Reading beyond the ends of a string would slow down the code that V8 generates.
+  if (start < 0 || start >= line.length || line[start] !== '"') return undefined;
 
   // Fast path: most fields have no escapes.
   const close = line.indexOf('"', start + 1);

@@ -7,7 +7,7 @@
 import { forwardedAddress } from '../../../request/trusted-proxies.ts';
 import { DENIALS_LEFT_OUT } from '../../../telemetry/access-log.ts';
 import type { LogEntry, ParsedLine } from './log-entry.ts';
-import { isLoggedValue } from './log-entry.ts';
+import { isLoggedValue, NO_NAMES } from './log-entry.ts';
 import type { LogTime } from './log-time.ts';
 import { logTimeOf, parseLogTime } from './log-time.ts';
 import { lastForwarded } from './log-values.ts';
@@ -292,15 +292,21 @@ function headersOf(fields: Fields): Pick<LogEntry, 'headers' | 'known' | 'masked
     else headers[name] = text;
   };
 
-  for (const [field, value] of Object.entries(fields)) {
+  for (const field of Object.keys(fields)) {
     const name = headerNameOf(field);
-    if (name !== undefined) put(name, value);
+    if (name !== undefined) put(name, fields[field]);
   }
 
   const allHeaders = HEADERS_FIELDS.map((name) => fields[name]).find(isFields);
-  if (allHeaders === undefined) return { headers, known, masked };
-  for (const [name, value] of Object.entries(allHeaders)) put(name.toLowerCase(), value);
-  return { headers, known: 'all', masked };
+  if (allHeaders !== undefined) {
+    for (const name of Object.keys(allHeaders)) put(name.toLowerCase(), allHeaders[name]);
+  }
+  return {
+    headers,
+    known: allHeaders === undefined ? known : 'all',
+    // The sorter holds thousands of entries, so they share the empty set.
+    masked: masked.size === 0 ? NO_NAMES : masked,
+  };
 }
 
 /**

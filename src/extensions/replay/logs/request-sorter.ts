@@ -40,6 +40,8 @@ export class RequestSorter {
   readonly #held: number;
   readonly #waiting: LoggedRequest[] = [];
   #waitingCharacters = 0;
+  /** Whether the buffer is in order, as it always is for many logs. */
+  #isSorted = true;
   #latest = Number.NEGATIVE_INFINITY;
   #released = Number.NEGATIVE_INFINITY;
   #now = Number.NEGATIVE_INFINITY;
@@ -71,8 +73,12 @@ export class RequestSorter {
   /** Returns the requests that are next, if any. */
   push(request: LoggedRequest): readonly TimedRequest[] {
     const { atMs } = request.entry;
-    if (atMs < this.#latest) this.disorder.outOfOrder += 1;
-    else this.#latest = atMs;
+    if (atMs < this.#latest) {
+      this.disorder.outOfOrder += 1;
+      this.#isSorted = false;
+    } else {
+      this.#latest = atMs;
+    }
     this.#waiting.push(request);
     this.#waitingCharacters += charactersOf(request.entry);
     const hasRoom =
@@ -88,7 +94,9 @@ export class RequestSorter {
 
   /** Releases the earliest requests, until at most `held` remain, and their size is in bounds. */
   #releaseAllBut(held: number): readonly TimedRequest[] {
-    this.#waiting.sort((a, b) => a.entry.atMs - b.entry.atMs);
+    if (!this.#isSorted) this.#waiting.sort((a, b) => a.entry.atMs - b.entry.atMs);
+    this.#isSorted = true;
+
     const released: TimedRequest[] = [];
     let count = 0;
     for (const request of this.#waiting) {
@@ -126,6 +134,8 @@ export class RequestSorter {
 
   #spreadSecond(): readonly TimedRequest[] {
     const requests = this.#second;
+    if (requests.length === 0) return NONE;
+
     this.#second = [];
     this.#secondCharacters = 0;
     return requests.map((request, i) =>
