@@ -72,6 +72,7 @@ const PLACES = [
   'test/edge-cases.md',
   'helm/README.md',
   ...globSync('tools/bench/*.md', { cwd: ROOT }),
+  'tools/bench/features/README.md',
   'tools/cluster-test/soak/README.md',
   'tools/demo/README.md',
   'tools/lab/README.md',
