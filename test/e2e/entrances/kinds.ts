@@ -2,7 +2,7 @@
 import type { EntryResult } from '../../../src/admin/import-entries.ts';
 import { formatRate } from '../../../src/base/vocabulary/rates.ts';
 import { listenerAt } from '../../../src/cli/admin-listener.ts';
-import { targetOf } from '../../../src/cli/block-target.ts';
+import { blockReader, targetOf } from '../../../src/cli/block-target.ts';
 import { ratesIn } from '../../../src/cli/quota.ts';
 import type { Config } from '../../../src/config/config.ts';
 import { formatPart } from '../../../src/config/key-sources.ts';
@@ -93,7 +93,11 @@ const BLOCK_ENTRANCES: Record<string, Entrance> = {
   'the admin API': recordEntrance('/v1/blocked'),
   'sluice block': (text, { app }) => {
     const listener = listenerAt({ host: '127.0.0.1', port: app.adminPort });
-    return inCommand(async () => withSpaces((await targetOf(text, 'PUT', listener)).id));
+    const readBlocks = blockReader(listener);
+    return inCommand(async () => {
+      const { id } = await targetOf(text, 'PUT', listener, readBlocks);
+      return withSpaces(id);
+    });
   },
 };
 
