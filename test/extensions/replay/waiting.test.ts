@@ -22,10 +22,10 @@ function file(content: string): string {
   return path;
 }
 
-function configOf(limit: object): NamedConfig {
+function configOf(limit: object, otherRoutes: object[] = [], otherLimits = {}): NamedConfig {
   const upstreams = { site: { servers: ['http://127.0.0.1:1'] } };
-  const routes = [{ upstream: 'site', limits: ['app'] }];
-  const path = file(JSON.stringify({ upstreams, routes, limits: { app: limit } }));
+  const routes = [...otherRoutes, { upstream: 'site', limits: ['app'] }];
+  const path = file(JSON.stringify({ upstreams, routes, limits: { app: limit, ...otherLimits } }));
   const result = loadConfigFile(path, {});
   assert.ok('config' in result, JSON.stringify(result));
   return { name: 'sluice.yaml', config: result.config };
@@ -68,6 +68,19 @@ describe('a replay of a limit with wait', () => {
     assert.deepEqual(
       topRequested.map(({ count }) => count),
       [31, 1],
+    );
+  });
+
+  it('does not count a late admission for the request that was decided before it', async () => {
+    const limit = { key: 'ip', rate: '1/2s', wait: '30s' };
+    const route = { match: { path: '/other' }, upstream: 'site', limits: ['other'] };
+    const config = configOf(limit, [route], { other: { key: 'ip', rate: '100/1s' } });
+    const visit = (atMs: number) => [...burst(3, atMs), ...burst(1, atMs, { path: '/other' })];
+    const { result } = await replayed(limit, [...visit(0), ...visit(10_000)], { config });
+
+    assert.deepEqual(
+      result.limits.map(({ requests }) => requests),
+      [6, 2],
     );
   });
 
