@@ -13,7 +13,7 @@ import type { ReplayDecision } from './virtual-instance.ts';
 /** The statistics of one configuration. */
 export type TallyReport = ReturnType<Tally['report']>;
 /** The statistics of one limit. */
-export type LimitReport = TallyReport['limits'][number];
+type LimitReport = TallyReport['limits'][number];
 
 /** Sums up the decisions on a whole log, in bounded memory. */
 export class Tally {
