@@ -1,10 +1,10 @@
-/** Sets the options of V8's garbage collector that a running process can change. */
+/** Sets the options of V8's garbage collector and compiler that a running process can change. */
 import { setFlagsFromString } from 'node:v8';
 import { hasRoomForGarbage, memoryLimits } from '../overload/memory-limits.ts';
 
 /**
  * V8 does not promise to keep an option, or that a running process may change it. Add a major
- * version of Node.js only after `test/runtime/collector-options.system-test.ts` has passed with it.
+ * version of Node.js only after `test/runtime/v8-options.system-test.ts` has passed with it.
  */
 const TESTED_NODE_VERSIONS: readonly number[] = [22, 24, 26];
 
@@ -18,10 +18,13 @@ const TESTED_NODE_VERSIONS: readonly number[] = [22, 24, 26];
  *
  * @param processes the number of processes that share the container or machine
  */
-export function setCollectorOptions(processes: number): void {
+export function setV8Options(processes: number): void {
   if (!TESTED_NODE_VERSIONS.includes(Number.parseInt(process.versions.node, 10))) return;
 
-  if (hasRoomForGarbage(memoryLimits(processes).processBytes)) letHeapDouble();
+  if (hasRoomForGarbage(memoryLimits(processes).processBytes)) {
+    letHeapDouble();
+    inlineMoreCalls();
+  }
   turnOffPretenuring();
 }
 
@@ -48,6 +51,18 @@ function letHeapDouble(): void {
 function turnOffPretenuring(): void {
   if (isSetByUser('allocation-site-pretenuring')) return;
   setFlagsFromString('--no-allocation-site-pretenuring');
+}
+
+/**
+ * Lets the optimizing compiler inline more calls into one function.
+ *
+ * A request passes hundreds of small functions. By default, V8 inlines 920 bytes of bytecode into a
+ * function, and beyond that only the tiniest ones, up to a total of 4,600 bytes. This gives all
+ * calls the larger budget. The compiler needs more memory for it while it runs.
+ */
+function inlineMoreCalls(): void {
+  if (isSetByUser('max-inlined-bytecode-size-cumulative')) return;
+  setFlagsFromString('--max-inlined-bytecode-size-cumulative=4600');
 }
 
 /** Whether the command line has the option. V8 accepts underscores in place of hyphens. */
