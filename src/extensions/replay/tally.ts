@@ -12,8 +12,6 @@ import type { ReplayDecision } from './virtual-instance.ts';
 
 /** The statistics of one configuration. */
 export type TallyReport = ReturnType<Tally['report']>;
-/** The statistics of one limit. */
-type LimitReport = TallyReport['limits'][number];
 
 /** Sums up the decisions on a whole log, in bounded memory. */
 export class Tally {
