@@ -1,4 +1,4 @@
-/** The counters of a replay, which tell it by which keys the limits have counted a request. */
+/** The counters of a replay, which record by which keys the limits have counted a request. */
 import type { LocalStrategyOptions } from '../../sharing/local/local-strategy.ts';
 import { LocalStrategy } from '../../sharing/local/local-strategy.ts';
 import type { Check, Reservation } from '../../sharing/strategy.ts';

@@ -10,7 +10,7 @@ import { ReplayTime } from './replay-time.ts';
 import { StaticFiles } from './static-files.ts';
 import { VirtualInstance } from './virtual-instance.ts';
 
-/** The logs of a survey, and how their clients are told apart. */
+/** The logs of a survey, and the key that identifies their clients. */
 export interface SurveyOptions {
   /** Has a single limit, of which only the key is used. */
   readonly config: Config;
