@@ -10,9 +10,6 @@ import { withAlternatives } from '../../config/config.ts';
 import { SpaceSaving } from '../dashboard/counting/space-saving.ts';
 import type { ReplayDecision } from './virtual-instance.ts';
 
-/** The statistics of one configuration. */
-export type TallyReport = ReturnType<Tally['report']>;
-
 /** Sums up the decisions on a whole log, in bounded memory. */
 export class Tally {
   readonly #routes: ReadonlyMap<string | undefined, { requests: number; denied: number }>;
