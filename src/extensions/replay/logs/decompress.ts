@@ -2,9 +2,9 @@
  * Recognizes a compressed log by its first bytes.
  *
  * A file extension would fail the user who runs `ssh web-1 cat access.log.2.gz | sluice replay -`,
- * or whose rotated logs have no `.gz`. Node.js cannot decide either: `createUnzip` only tells gzip
- * from deflate, and reports plain text with the same error as a damaged file, after it has consumed
- * bytes that a pipe does not deliver again.
+ * or whose rotated logs have no `.gz`. Node.js cannot decide either: `createUnzip` only chooses
+ * between gzip and deflate. It reports plain text with the same error as a damaged file, after it
+ * has consumed bytes that a pipe does not deliver again.
  */
 import { pipeline } from 'node:stream';
 import { createGunzip } from 'node:zlib';
