@@ -84,8 +84,9 @@ export class Records {
   readonly #teamsByKey = new Map<string, Team>();
   /** The ID of each rotated key, by the ID of the key that has replaced it. */
   readonly #predecessors = new Map<string, string>();
+  /** It grows with the records, because building it on first use would block the event loop. */
+  readonly #teams = new TeamIndex();
   /** Only the admin API and the status need these indexes, so each is built on its first use. */
-  #teams: TeamIndex | undefined;
   #labels: LabelIndex | undefined;
   #plans: PlanIndex | undefined;
   /** Counts the customers without a plan of their own, by their team. */
@@ -353,18 +354,18 @@ export class Records {
 
   /** Returns whether any customer is in the team with this name, even if it has expired. */
   hasTeamKeys(name: string): boolean {
-    return this.#teamIndex().anyMemberOf(teamKey(name)) !== undefined;
+    return this.#teams.anyMemberOf(teamKey(name)) !== undefined;
   }
 
   /** Returns the IDs of a team's customers that have neither expired nor been rotated. */
   keysOfTeam(name: string): string[] {
-    const members = [...this.#teamIndex().membersOf(name)];
+    const members = [...this.#teams.membersOf(name)];
     return members.filter((client) => this.#isInUse(client));
   }
 
   /** Returns those {@link keysOfTeam} that name no plan of their own. */
   heirsOfTeam(name: string): string[] {
-    const members = [...this.#teamIndex().membersWithoutPlan(name)];
+    const members = [...this.#teams.membersWithoutPlan(name)];
     return members.filter((client) => this.#isInUse(client));
   }
 
@@ -389,7 +390,7 @@ export class Records {
    */
   plansOfTeam(team: string): (string | undefined)[] {
     const inherited = this.teamWithKey(team)?.plan;
-    const plans = this.#teamIndex().plansOf(team, (client) => this.#isInUse(client));
+    const plans = this.#teams.plansOf(team, (client) => this.#isInUse(client));
     return inherited === undefined ? plans : [...new Set(plans.map((plan) => plan ?? inherited))];
   }
 
@@ -402,26 +403,18 @@ export class Records {
   nameOfTeam(team: string): string | undefined {
     if (!HASHED.test(team)) return percentDecoded(team);
 
-    const member = this.#teamIndex().anyMemberOf(team);
+    const member = this.#teams.anyMemberOf(team);
     if (member === undefined) return this.#teamsByKey.get(team)?.name;
     return this.#clients.customer.get(member)?.team;
   }
 
   /** Yields the names of the teams that have a customer or a record. A name can occur twice. */
   *teamNames(): Generator<string> {
-    for (const team of this.#teamIndex().keys()) {
+    for (const team of this.#teams.keys()) {
       const name = this.nameOfTeam(team);
       if (name !== undefined) yield name;
     }
     for (const { name } of this.#clients.team.values()) yield name;
-  }
-
-  #teamIndex(): TeamIndex {
-    if (this.#teams === undefined) {
-      this.#teams = new TeamIndex();
-      for (const [client, customer] of this.#clients.customer) this.#teams.add(client, customer);
-    }
-    return this.#teams;
   }
 
   /** Returns each plan that is not in `known`, with the unexpired customers that get it. */
@@ -536,7 +529,7 @@ export class Records {
     count: number,
   ): Promise<ListedRecord<ClientRecordId>[]> {
     // Sorting a large team for each page would cost more than picking it from all customers.
-    const members = [...this.#teamIndex().membersOf(name).take(RECORDS_PER_ITERATION)];
+    const members = [...this.#teams.membersOf(name).take(RECORDS_PER_ITERATION)];
     const among = members.length < RECORDS_PER_ITERATION ? members : undefined;
     const includes = ({ team }: Customer): boolean => team === name;
     const page = await this.#pages.read(this.#clients.customer, { after, count, among, includes });
@@ -584,7 +577,7 @@ export class Records {
     const customers = this.#clients.customer;
     const former = customers.get(client);
     if (former !== undefined) {
-      this.#teams?.remove(client, former);
+      this.#teams.remove(client, former);
       this.#labels?.remove(client, former);
       this.#plans?.remove(former);
       this.#heirs?.remove(former);
@@ -593,7 +586,7 @@ export class Records {
     this.#setOrDelete(customers, client, value);
     const current = customers.get(client);
     if (current !== undefined) {
-      this.#teams?.add(client, current);
+      this.#teams.add(client, current);
       this.#labels?.add(client, current);
       this.#plans?.add(current);
       this.#heirs?.add(current);

@@ -19,9 +19,9 @@ interface Member {
 export class TeamIndex {
   readonly #teams = new Map<string, Members | Member[]>();
 
-  /** Adds a customer, if it has a team. */
+  /** Adds a customer, if it has a team. Stored values are not validated, and must not throw. */
   add(client: string, { team, plan }: Customer): void {
-    if (team === undefined) return;
+    if (typeof team !== 'string') return;
 
     const key = teamKey(team);
     const known = this.#teams.get(key) ?? [];
@@ -36,7 +36,7 @@ export class TeamIndex {
 
   /** Removes a customer that was added with this record. */
   remove(client: string, { team, plan }: Customer): void {
-    if (team === undefined) return;
+    if (typeof team !== 'string') return;
 
     const members = this.#teams.get(teamKey(team));
     if (Array.isArray(members)) {

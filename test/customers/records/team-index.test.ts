@@ -1,6 +1,9 @@
 /** The index of teams, which stores small and large teams differently. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { systemClock } from '../../../src/base/clock.ts';
+import type { Customer } from '../../../src/customers/records/record.ts';
+import { Records } from '../../../src/customers/records/records.ts';
 import { TeamIndex } from '../../../src/customers/records/team-index.ts';
 
 it('a team of any size has the members and plans that were added and not removed', () => {
@@ -24,4 +27,24 @@ it('a team of any size has the members and plans that were added and not removed
     index.remove('owner', { team: 'acme', plan: 'pro' });
     assert.deepEqual([...index.keys()], []);
   }
+});
+
+it('the first question about a team visits no customer of another team', async (t) => {
+  const records = new Records(systemClock);
+  await records.put([
+    { kind: 'customer', client: 'a', value: { team: 'acme' } },
+    { kind: 'customer', client: 'b', value: { team: 'globex' } },
+  ]);
+
+  const add = t.mock.method(TeamIndex.prototype, 'add');
+  assert.equal(records.hasTeamKeys('acme'), true);
+  assert.equal(add.mock.callCount(), 0);
+});
+
+it('a stored team that is not a string does not stop the loading of records', async () => {
+  const records = new Records(systemClock);
+  for (const team of [null, 42, {}, 'acme']) {
+    await records.put([{ kind: 'customer', client: 'a', value: { team } as Customer }]);
+  }
+  assert.deepEqual([...records.teamNames()], ['acme']);
 });
