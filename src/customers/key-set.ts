@@ -20,11 +20,15 @@ const TRIED_ALGORITHMS = new Map([
 const NOT_FOR_VERIFYING = 'its use or key_ops does not allow verifying';
 /** A log line gives the reasons for at most this many keys. */
 const MAX_REASONS = 5;
-/**
- * The largest response holds about this many RSA keys. It could hold 350,000 empty objects, whose
- * examination would stall the proxy.
- */
+/** The largest response holds about this many RSA keys. */
 const MAX_KEYS = 2_500;
+/**
+ * `JSON.parse` cannot pause, and takes up to 1 µs for each value. The largest response could hold
+ * 500,000 values, whereas a key has about ten, unless its certificates leave room for fewer keys.
+ */
+const MAX_VALUES = 12 * MAX_KEYS;
+/** Each value in a list or an object follows one of these characters. Strings rarely have them. */
+const VALUE_START = /[[{,]/g;
 /** The import of a key takes about 0.1 ms. */
 const KEYS_PER_ITERATION = 100;
 /**
@@ -54,7 +58,7 @@ export interface KeySet {
 /**
  * Reads the response of an issuer. Requests are served in between.
  *
- * @throws Error if it is not a key set, or has too many keys
+ * @throws Error if it is not a key set, or has too many keys or values
  */
 export async function parseKeySet(json: string, clock: Clock): Promise<KeySet> {
   const keys: JWK[] = [];
@@ -83,6 +87,13 @@ export async function parseKeySet(json: string, clock: Clock): Promise<KeySet> {
 }
 
 function publishedKeysOf(json: string): readonly JsonObject[] {
+  if (!json.matchAll(VALUE_START).drop(MAX_VALUES).next().done) {
+    throw new Error(
+      `the response has more than ${MAX_VALUES} JSON values; ` +
+        'check that jwks is the URL of a key set',
+    );
+  }
+
   let keys: unknown;
   try {
     keys = JSON.parse(json).keys;

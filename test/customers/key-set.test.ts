@@ -31,3 +31,33 @@ it('refuses a set with an entry that is not an object', async () => {
     await assert.rejects(parse([KEY, entry]), /not a JSON Web Key Set/);
   }
 });
+
+it('refuses a response with too many values before it is parsed', async (t) => {
+  const many = (count: number, item: (name: string) => string): string =>
+    Array.from({ length: count }, (_, i) => item(`"${i.toString(36)}"`)).join();
+  const fillings = [
+    `[${many(300_000, () => '{}')}]`,
+    `[${many(80_000, (name) => `{${name}:0}`)}]`,
+    `{${many(100_000, (name) => `${name}:0`)}}`,
+    '['.repeat(500_000) + ']'.repeat(500_000),
+  ];
+
+  const parseJson = t.mock.method(JSON, 'parse');
+  for (const filling of fillings) {
+    const json = `{"keys":[${JSON.stringify(KEY)}],"other":${filling}}`;
+    await assert.rejects(parseKeySet(json, systemClock), /has more than \d+ JSON values/);
+  }
+  assert.equal(parseJson.mock.callCount(), 0);
+});
+
+it('accepts the largest number of keys, with the members that issuers usually add', async () => {
+  const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  const key = {
+    ...publicKey.export({ format: 'jwk' }),
+    ...{ kid: 'a', alg: 'ES256', use: 'sig', key_ops: ['verify'], ext: true },
+  };
+  // Keys for encryption are not imported, which keeps this test quick.
+  const others = Array.from({ length: 2_499 }, () => ({ ...key, use: 'enc' }));
+  const { keys, problem } = await parse([...others, key]);
+  assert.deepEqual([keys.length, problem], [1, undefined]);
+});
