@@ -5,6 +5,8 @@
 import type { CryptoKey, JWK } from 'jose';
 import { createLocalJWKSet, errors } from 'jose';
 import type { Clock } from '../base/clock.ts';
+import type { JsonObject } from '../base/json-object.ts';
+import { isJsonObject } from '../base/json-object.ts';
 import { yieldingPages } from '../base/pages.ts';
 
 /** RFC 7518 requires RSA keys of at least this size. */
@@ -41,8 +43,6 @@ const MEMBERS = [
   ...['d', 'p', 'q', 'dp', 'dq', 'qi', 'oth', 'k', 'priv'],
 ];
 const MALFORMED = 'it is malformed';
-
-type JsonObject = Readonly<Record<string, unknown>>;
 
 /** What an issuer has published. */
 export interface KeySet {
@@ -106,10 +106,6 @@ function publishedKeysOf(json: string): readonly JsonObject[] {
   }
   if (Array.isArray(keys) && keys.every(isJsonObject)) return keys;
   throw new Error('the response is not a JSON Web Key Set');
-}
-
-function isJsonObject(value: unknown): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** .NET writes the members that are not set as empty lists, and some serializers as `null`. */

@@ -1,5 +1,6 @@
 /** Turns the keys that an application gives into the texts by which its limits count. */
 import { types } from 'node:util';
+import { isJsonObject } from '../base/json-object.ts';
 import type { Config } from '../config/config.ts';
 import { KeyReader } from '../request/keys/key.ts';
 
@@ -40,7 +41,7 @@ export class KeyTextReader {
 
 /** Returns the name of each limit with its key. A key for the only limit needs no name. */
 function keysByLimit(key: unknown, limits: readonly string[]): readonly [string, unknown][] {
-  if (isObject(key) && textOfId(key) === undefined) {
+  if (isJsonObject(key) && textOfId(key) === undefined) {
     const entries = Object.entries(key);
     // Other objects, such as a promise or a date, have no entries.
     if (entries.length > 0) return entries;
@@ -58,7 +59,7 @@ function keysByLimit(key: unknown, limits: readonly string[]): readonly [string,
  * undefined for other values. Clients cannot send such an object, because JSON has no functions.
  */
 function textOfId(value: unknown): string | undefined {
-  if (!isObject(value) || typeof value.toString !== 'function') return undefined;
+  if (!isJsonObject(value) || typeof value.toString !== 'function') return undefined;
   if (types.isDate(value) || types.isNativeError(value)) return undefined;
   // Different bytes can have the same text in UTF-8.
   if (types.isUint8Array(value)) return Buffer.from(value).toString('hex');
@@ -66,8 +67,4 @@ function textOfId(value: unknown): string | undefined {
   // All objects without a `toString` of their own would share one counter.
   const text: unknown = value.toString();
   return typeof text === 'string' && !text.startsWith('[object ') ? text : undefined;
-}
-
-function isObject(value: unknown): value is object {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

@@ -1,6 +1,6 @@
 /** Finds the claims of a verified JWT by name. */
-
-type JsonObject = Readonly<Record<string, unknown>>;
+import type { JsonObject } from '../base/json-object.ts';
+import { isJsonObject } from '../base/json-object.ts';
 
 /**
  * The claims of a verified JWT. Dots in a name lead into objects, as in `org.id`. Names of claims
@@ -34,14 +34,10 @@ function find(object: JsonObject, name: string): unknown {
   for (let dot = name.lastIndexOf('.'); dot > 0; dot = name.lastIndexOf('.', dot - 1)) {
     const outerName = name.slice(0, dot);
     const inner = Object.hasOwn(object, outerName) ? object[outerName] : undefined;
-    const value = isObject(inner) ? find(inner, name.slice(dot + 1)) : undefined;
+    const value = isJsonObject(inner) ? find(inner, name.slice(dot + 1)) : undefined;
     if (value !== undefined) return value;
   }
   return undefined;
-}
-
-function isObject(value: unknown): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function textOf(value: unknown): string | undefined {

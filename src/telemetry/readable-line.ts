@@ -1,4 +1,5 @@
 /** Turns the lines of the log into short text for a person at a terminal. */
+import { isJsonObject } from '../base/json-object.ts';
 import { escapeControls } from '../base/text/printable.ts';
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -54,8 +55,8 @@ function wordsOfRequest(fields: Fields): string[] {
 /** Returns `name=value` for each field. Nested fields have dotted names. */
 function pairsOf(fields: object, prefix = ''): string[] {
   return Object.entries(fields).flatMap(([name, value]) => {
-    const isNested = typeof value === 'object' && value !== null && !Array.isArray(value);
-    return isNested ? pairsOf(value, `${prefix}${name}.`) : `${prefix}${name}=${textOf(value)}`;
+    if (isJsonObject(value)) return pairsOf(value, `${prefix}${name}.`);
+    return `${prefix}${name}=${textOf(value)}`;
   });
 }
 
