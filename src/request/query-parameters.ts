@@ -4,8 +4,8 @@
  */
 import { isReadAs } from '../http/http-syntax.ts';
 import { readingsOf } from './body/form-fields.ts';
-import { foldedName } from './body/json-fields.ts';
 import { parameterText, trimmed } from './credential-spellings.ts';
+import { foldedName } from './folded.ts';
 import { rememberedLast } from './remembered.ts';
 
 /**

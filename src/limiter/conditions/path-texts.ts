@@ -1,6 +1,6 @@
 /** The texts that conditions compare for `path` and `param`. All rules share them. */
 import { percentDecoded } from '../../base/text/percent-decoding.ts';
-import { foldedPiece } from '../../request/body/json-fields.ts';
+import { foldedPiece } from '../../request/folded.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { NormalPath } from '../../request/normalize-path.ts';

@@ -11,7 +11,7 @@ import { Buffer, isUtf8 } from 'node:buffer';
 import { withMultibyteDecoded } from '../../base/text/percent-decoding.ts';
 import { percentEncoder } from '../../base/text/percent-encoding.ts';
 import { parameterText } from '../credential-spellings.ts';
-import { foldedName } from './json-fields.ts';
+import { foldedName } from '../folded.ts';
 
 const escapeNonAscii = percentEncoder(/[^\0-\x7f]/);
 const escapeNonAsciiAndPercent = percentEncoder(/[^\0-\x7f]|%/);

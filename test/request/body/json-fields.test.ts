@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { MAX_CONDITION_REPEATS } from '../../../src/request/body/field-values.ts';
-import { folded, JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
+import { JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
 import { JsonTokens } from '../../../src/request/body/json-tokens.ts';
+import { folded } from '../../../src/request/folded.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
 
 function read(text: string, paths: readonly string[], size = 1_000_000): JsonFields {
