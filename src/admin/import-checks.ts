@@ -18,7 +18,7 @@ import { whyWithoutEffect } from './record-warnings.ts';
 import { checkNewFields } from './routes/customer-routes.ts';
 import type { TeamChange } from './team-changes.ts';
 import { checkTeamChange, teamUpdates } from './team-changes.ts';
-import { effectsOfTeam } from './team-effects.ts';
+import { firstMonthsOfTeam } from './team-effects.ts';
 
 const SHEET_FIXES: Fixes = {
   missingTeam: 'name its team in the column team',
@@ -125,8 +125,8 @@ export function withFirstMonths(
 ): EntryResult {
   if (change?.fields.firstDay === undefined || after === undefined) return result;
 
-  const { firstMonths } = effectsOfTeam(after, deps);
-  return firstMonths === undefined ? result : { ...result, firstMonths };
+  const firstMonths = firstMonthsOfTeam(after, deps);
+  return firstMonths.length === 0 ? result : { ...result, firstMonths };
 }
 
 /** Unchanged entries have warnings too, so that the repetition of a stopped import shows all. */

@@ -37,28 +37,36 @@ export const TeamEffects = Type.Object({
   ),
 });
 
-/** Returns the effects of a team's stored value. */
-export function effectsOfTeam(team: Team, deps: AdminDeps): Static<typeof TeamEffects> {
-  const { records, clock } = deps;
-  const members = records.keysOfTeam(team.name);
-  const ownPlans = members.flatMap((client) => {
-    const { label, plan } = records.ofClient('customer', client) ?? {};
-    return plan === undefined ? [] : { client, ...(label !== undefined && { label }), plan };
+/** Returns the effects of a team's stored value. Requests are served in between. */
+export async function effectsOfTeam(
+  team: Team,
+  deps: AdminDeps,
+): Promise<Static<typeof TeamEffects>> {
+  let keys = 0;
+  const ownPlans: Static<typeof OwnPlan>[] = [];
+  await deps.records.visitKeysOfTeams([team.name], (client, { label, plan }) => {
+    keys++;
+    if (plan === undefined || ownPlans.length === PAGE_SIZE) return;
+    ownPlans.push({ client, ...(label !== undefined && { label }), plan });
   });
 
+  const firstMonths = firstMonthsOfTeam(team, deps);
+  return {
+    keys,
+    ...(ownPlans.length > 0 && { ownPlans }),
+    ...(firstMonths.length > 0 && { firstMonths }),
+  };
+}
+
+/** Returns the first month in each limit in which the team's billing day has not begun yet. */
+export function firstMonthsOfTeam(team: Team, deps: AdminDeps): Static<typeof FirstMonth>[] {
   const limits = [...deps.config().limits.values()].filter(usesFirstDayOfTeam);
-  const firstMonths = limits.flatMap((limit) => {
-    const month = firstMonthOfNewDay(team, limit, clock.now());
+  return limits.flatMap((limit) => {
+    const month = firstMonthOfNewDay(team, limit, deps.clock.now());
     if (month === undefined) return [];
     const from = new Date(month.start).toISOString();
     return { limit: limit.name, from, to: new Date(month.end).toISOString() };
   });
-
-  return {
-    keys: members.length,
-    ...(ownPlans.length > 0 && { ownPlans: ownPlans.slice(0, PAGE_SIZE) }),
-    ...(firstMonths.length > 0 && { firstMonths }),
-  };
 }
 
 /** Returns the first month under the team's billing day, unless that day applies already. */

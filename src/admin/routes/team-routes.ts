@@ -87,9 +87,14 @@ function addReading(app: AdminApp, deps: AdminDeps): void {
     const page = await records.list('team', after, PAGE_SIZE);
     const clients = page.map(({ client, value }) => {
       const team = value as Team;
-      const keys = records.keysOfTeam(team.name).length;
-      return { client, name: team.name, ...fieldsOf(team), keys };
+      return { client, name: team.name, ...fieldsOf(team), keys: 0 };
     });
+    const byName = new Map(clients.map((listed) => [listed.name, listed]));
+    await records.visitKeysOfTeams([...byName.keys()], (_client, { team = '' }) => {
+      const listed = byName.get(team);
+      if (listed !== undefined) listed.keys++;
+    });
+
     const last = page[PAGE_SIZE - 1];
     return { clients, ...(last && { next: last.client }) };
   });
@@ -153,7 +158,7 @@ async function changeTeam(
   return {
     ...(before !== undefined && !before.isRemoved && { before: fieldsOf(before) }),
     after: fieldsOf(after),
-    ...effectsOfTeam(after, deps),
+    ...(await effectsOfTeam(after, deps)),
     ...outcome,
   };
 }
@@ -181,7 +186,7 @@ function addRemoval(app: AdminApp, deps: AdminDeps): void {
     const { outcome, isReplicated } = await confirmChanges(request, [updated], deps, warnings);
 
     const { before, after } = updated;
-    const effects = effectsOfTeam(after ?? { name }, deps);
+    const effects = await effectsOfTeam(after ?? { name }, deps);
     if (before !== undefined && !before.isRemoved) {
       return { ...fieldsOf(before), ...effects, ...outcome };
     }

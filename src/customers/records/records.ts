@@ -3,6 +3,7 @@ import type { Clock, Timer } from '../../base/clock.ts';
 import { withDeadline } from '../../base/clock.ts';
 import { PeerError, reasonOf, StoreError } from '../../base/errors.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
+import { yieldingPages } from '../../base/pages.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import { percentDecoded } from '../../base/text/percent-decoding.ts';
 import { DAY_MS } from '../../base/units.ts';
@@ -357,21 +358,37 @@ export class Records {
     return this.#teams.anyMemberOf(teamKey(name)) !== undefined;
   }
 
-  /** Returns the IDs of a team's customers that have neither expired nor been rotated. */
-  keysOfTeam(name: string): string[] {
-    const members = [...this.#teams.membersOf(name)];
-    return members.filter((client) => this.#isInUse(client));
+  /**
+   * Calls `visit` for each customer of these teams that has neither expired nor been rotated.
+   * Requests are served in between.
+   */
+  async visitKeysOfTeams(
+    names: readonly string[],
+    visit: (client: string, customer: Customer) => void,
+  ): Promise<void> {
+    // The members are copied, because an edit moves a member to the end, where it would recur.
+    const members = names.values().flatMap((name) => [...this.#teams.membersOf(name)]);
+    for await (const page of yieldingPages(this.#clock, members, RECORDS_PER_ITERATION)) {
+      for (const client of page) {
+        const customer = this.#customerInUse(client);
+        if (customer !== undefined) visit(client, customer);
+      }
+    }
   }
 
-  /** Returns those {@link keysOfTeam} that name no plan of their own. */
+  /** Returns the IDs of a team's customers that are in use, and name no plan of their own. */
   heirsOfTeam(name: string): string[] {
     const members = [...this.#teams.membersWithoutPlan(name)];
     return members.filter((client) => this.#isInUse(client));
   }
 
   /** The record of a rotated key stays for invoices, but its successor stands for the customer. */
+  #customerInUse(client: string): Customer | undefined {
+    return this.#clients.rotation.has(client) ? undefined : this.ofClient('customer', client);
+  }
+
   #isInUse(client: string): boolean {
-    return this.ofClient('customer', client) !== undefined && !this.#clients.rotation.has(client);
+    return this.#customerInUse(client) !== undefined;
   }
 
   /** Returns a customer with the plan of its team, unless it names a plan of its own. */
