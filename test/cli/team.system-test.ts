@@ -1,6 +1,7 @@
 /** `sluice team`, with a token that has only the scope `customers`. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import type { ListedCustomer } from '../../src/cli/customer-lookup.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { startTeamShop } from '../support/instances/team-shop.ts';
@@ -65,4 +66,28 @@ describe('sluice team', () => {
       assert.match(stderr, cause);
     }
   });
+});
+
+it('sluice customer list shows the plan that a key inherits from its team', async () => {
+  await using shop = await startTeamShop();
+  await shop.admin('PUT', '/v1/teams/acme', { plan: 'pro' });
+  await shop.admin('PUT', '/v1/customers/a', { label: 'heir', team: 'acme' });
+  await shop.admin('PUT', '/v1/customers/b', { label: 'own', team: 'acme', plan: 'max' });
+  await shop.admin('PUT', '/v1/customers/c', { label: 'free', team: 'globex' });
+  const run = (...args: readonly string[]) =>
+    runSluice(['customer', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]);
+
+  const { stdout } = await run('list');
+  assert.match(stdout, / heir +pro \(from team\) +acme /);
+  assert.match(stdout, / own +max +acme /);
+  assert.match(stdout, / free +- +globex /);
+
+  const { clients } = JSON.parse((await run('list', '--json', '--team', 'acme')).stdout);
+  const byLabel = Object.groupBy<string, ListedCustomer>(clients, ({ label = '' }) => label);
+  assert.deepEqual([byLabel.heir?.[0]?.plan, byLabel.heir?.[0]?.inheritedPlan], [undefined, 'pro']);
+  assert.deepEqual([byLabel.own?.[0]?.plan, byLabel.own?.[0]?.inheritedPlan], ['max', undefined]);
+
+  // The table of the customers that share a label comes from the search.
+  await shop.admin('PUT', '/v1/customers/d', { label: 'heir' });
+  assert.match((await run('remove', 'heir')).stderr, / heir +pro \(from team\) +acme /);
 });

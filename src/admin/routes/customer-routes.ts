@@ -19,6 +19,7 @@ import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { customerWarnings } from '../customer-warnings.ts';
+import { InheritedPlan, inheritedPlanOf } from '../inherited-plan.ts';
 import { refuseLabelAsKey } from '../label-checks.ts';
 import { literalKeyErrorOf } from '../new-keys.ts';
 import { problems } from '../openapi-problems.ts';
@@ -51,6 +52,7 @@ const ClientId = Type.String({ description: 'The ID of the customer. Credentials
 const ListedCustomer = Type.Object({
   client: ClientId,
   ...Customer.properties,
+  inheritedPlan: InheritedPlan,
   rotation: RotationState,
 });
 
@@ -182,8 +184,11 @@ function customersNamed(text: string, deps: AdminDeps): Static<typeof ListedCust
   const ids = new Set([...idsOf(text, deps.config()), ...labeled.sort()]);
   const clients = ids.values().flatMap((client) => {
     const value = records.ofClient('customer', client);
+    if (value === undefined) return [];
+
     const rotation = rotationStateOf(client, records);
-    return value === undefined ? [] : [{ client, ...value, ...(rotation && { rotation }) }];
+    const inherited = inheritedPlanOf(value, records);
+    return [{ client, ...value, ...inherited, ...(rotation && { rotation }) }];
   });
   return clients.take(PAGE_SIZE).toArray();
 }
