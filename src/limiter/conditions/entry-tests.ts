@@ -17,7 +17,7 @@ import type { KeySource } from '../../config/config.ts';
 import { isCredential } from '../../config/key-sources.ts';
 import { possibleKeys } from '../../request/authorization.ts';
 import { MAX_CONDITION_VALUES } from '../../request/body/field-values.ts';
-import { MAX_TEXT } from '../../request/body/json-fields.ts';
+import { MAX_TEXT } from '../../request/body/json-tokens.ts';
 import { isAuthorization, withoutBearer } from '../../request/credential-sources.ts';
 import { folded } from '../../request/folded.ts';
 import { KeyReader } from '../../request/keys/key.ts';

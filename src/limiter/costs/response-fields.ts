@@ -5,7 +5,8 @@
 
 import type { Buffer } from 'node:buffer';
 import type { ErrorLog } from '../../base/logger.ts';
-import { JsonFields, JsonPaths } from '../../request/body/json-fields.ts';
+import { JsonFields } from '../../request/body/json-fields.ts';
+import { JsonPaths } from '../../request/body/json-paths.ts';
 import { MAX_COST } from '../demands/request-cost.ts';
 import { Decompressor } from './decompressor.ts';
 

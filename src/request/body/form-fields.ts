@@ -9,7 +9,8 @@ import { remembered } from '../remembered.ts';
 import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
 import { hasTwoReadings, namesOf, urlEncodedText } from './form-text.ts';
 import type { JsonField } from './json-fields.ts';
-import { MAX_NAMES, MAX_TEXT } from './json-fields.ts';
+import { MAX_NAMES } from './json-fields.ts';
+import { MAX_TEXT } from './json-tokens.ts';
 
 /** Longer names are not decoded. A byte takes up to six characters: `%u0061`. */
 export const MAX_ENCODED_BYTES = 6 * MAX_TEXT;

@@ -2,17 +2,15 @@
  * Reads single fields from JSON without parsing all of it: keys and costs from request bodies, and
  * usage from responses. It also counts how often a name occurs, which `JSON.parse` would hide.
  */
-import { Buffer } from 'node:buffer';
-import { detached } from '../../base/text/detached.ts';
-import { foldedName } from '../folded.ts';
-import { remembered } from '../remembered.ts';
+import type { Buffer } from 'node:buffer';
 import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
+import type { WantedField } from './json-paths.ts';
+import { JsonPaths, memberOf, namesInPath } from './json-paths.ts';
 import type { JsonSigns } from './json-signs.ts';
-import type { TokenKind } from './json-tokens.ts';
-import { JsonTokens } from './json-tokens.ts';
+import type { Scalar, TokenKind } from './json-tokens.ts';
+import { JsonTokens, MAX_TEXT, parseToken } from './json-tokens.ts';
+import { WatchedValue } from './watched-value.ts';
 
-/** Longer texts are not kept, unless a condition reads them. */
-export const MAX_TEXT = 1_024;
 /**
  * A single object with more names where fields are wanted is invalid, because comparing them takes
  * time. Responses have no such bound, because a client could hide their usage behind many answers.
@@ -20,16 +18,10 @@ export const MAX_TEXT = 1_024;
 export const MAX_NAMES = 1_000;
 const QUOTES = '""'.length;
 const MAX_CONDITION_TOKEN = MAX_CONDITION_TEXT + QUOTES;
+const NUMBER_START = '0123456789-';
 const MAX_DEPTH = 1_000;
 /** Responses repeat parts of their request further down, which must not hide their usage. */
 const MAX_RESPONSE_DEPTH = 2 * MAX_DEPTH;
-/** Bounds the memory for one value that {@link JsonFields.watch} passes on. */
-const MAX_WATCHED_TEXT = 65_536;
-
-/** A string of printable ASCII without escapes. */
-const PLAIN_STRING = /^"[ !#-[\]-~]*"$/;
-const INTEGER = /^(?:0|[1-9]\d*)$/;
-const NOT_ASCII = /[^\0-\x7f]/;
 
 /** What a JSON text has at one path. Elements of arrays are at the path of the array. */
 export interface JsonField {
@@ -44,7 +36,7 @@ export interface JsonField {
   /** The bytes between the quotes of all strings, however long they are. */
   textBytes: number;
   /** The first value. It is undefined if that is an object, or a text that is too long. */
-  value: string | number | boolean | null | undefined;
+  value: Scalar | undefined;
   /** The first value as it is written, if it is an integer that `value` may have rounded. */
   digits: string | undefined;
 }
@@ -56,67 +48,64 @@ export interface Span {
   readonly end: number;
 }
 
-/** A wanted field, and the wanted fields in it, by folded name. */
-interface WantedField {
-  /** The fields of a {@link JsonPaths} are numbered from 0. */
-  readonly index: number;
-  readonly members: Map<string, WantedField>;
-  /** The path of the field, if its values are passed to the watcher. */
-  watchedPath: string | undefined;
-}
-
-/** The wanted fields of any number of texts. Building it takes longer than reading a short text. */
-export class JsonPaths {
-  readonly root: WantedField = wantedField(0);
-  /** The number of fields, including the root and all others on the way to a wanted field. */
-  readonly size: number = 1;
-  readonly #fields = new Map<string, WantedField>();
-
-  /**
-   * @param paths the wanted fields, such as `usage.total_tokens`
-   * @param watched additional wanted fields, whose values {@link JsonFields.watch} passes on
-   */
-  constructor(paths: readonly string[], watched: readonly string[] = []) {
-    for (const path of [...paths, ...watched]) {
-      let field = this.root;
-      for (const { folded: name } of namesInPath(path)) {
-        const member = field.members.get(name) ?? wantedField(this.size++);
-        field.members.set(name, member);
-        field = member;
-      }
-      this.#fields.set(path, field);
-      if (watched.includes(path)) field.watchedPath = path;
-    }
-  }
-
-  /** Returns the field at one of the paths that the constructor has received. */
-  at(path: string): WantedField | undefined {
-    return this.#fields.get(path);
-  }
-}
-
 /** What the text has at a wanted field. */
-interface Place extends JsonField {
+class Place implements JsonField {
+  names = 0;
+  values = 0;
+  arrays = 0;
+  numbers = 0;
+  textBytes = 0;
   readonly wanted: WantedField;
   /** All values, if {@link JsonFields.collect} has asked for them. */
   readonly collected: FieldValues | undefined;
   /** The name as the text has last spelled it. */
-  spelling: string | undefined;
-  /** Where the last member with this name lies. */
-  span: { start: number; end: number } | undefined;
+  spelling: string | undefined = undefined;
+  /** The offsets of the last member with this name. */
+  start = 0;
+  end = 0;
+  /** The first value as it is written, unless that is an object, or a text that is too long. */
+  token: string | undefined = undefined;
+  #value: Scalar | undefined = undefined;
+
+  constructor(wanted: WantedField, collected?: FieldValues) {
+    this.wanted = wanted;
+    this.collected = collected;
+  }
+
+  /** It is parsed on demand, because only the length of most texts in a response matters. */
+  get value(): Scalar | undefined {
+    if (this.#value === undefined && this.token !== undefined) this.#value = parseToken(this.token);
+    return this.#value;
+  }
+
+  get digits(): string | undefined {
+    return this.token && unsafeDigitsOf(this.token, this.value);
+  }
 }
 
-const NONE: JsonField = emptyPlace(wantedField(0));
+const NONE: JsonField = new Place(new JsonPaths([]).root);
 
 /** Receives a value as JSON without white space, or `undefined` if the value is too long. */
 type Watcher = (path: string, json: string | undefined) => void;
 
 /** An object or array that has begun. Without a place, it contains no wanted field. */
 interface Container {
-  readonly end: '}' | ']';
+  readonly end: '}' | ']' | 'nothing';
   readonly place: Place | undefined;
   readonly signs: JsonSigns | undefined;
+  /** The number of open containers, including this container. */
+  readonly depth: number;
+  readonly outer: Container | undefined;
 }
+
+/** Stands for the text around the outermost object. */
+const OUTSIDE: Container = {
+  end: 'nothing',
+  place: undefined,
+  signs: undefined,
+  depth: 0,
+  outer: undefined,
+};
 
 /**
  * Finds fields of a JSON object that arrives in pieces, in constant memory. Names match in any
@@ -127,15 +116,17 @@ export class JsonFields {
   readonly #root: Place;
   /** The wanted fields that the current object has named so far, by their index. */
   readonly #places: (Place | undefined)[];
-  readonly #collected = new Map<WantedField | undefined, FieldValues>();
+  /** The same fields as a list, because an event has few of the hundreds that are wanted. */
+  #named: Place[] = [];
+  #collected: Map<WantedField | undefined, FieldValues> | undefined = undefined;
   readonly #onObject: (() => void) | undefined;
   #watcher: Watcher | undefined = undefined;
-  /** The watched value that has begun, and the number of containers around it. */
-  #watched: { readonly path: string; readonly depth: number; json: string } | undefined;
+  /** The watched value that has begun. */
+  #watched: WatchedValue | undefined = undefined;
   /** What comes next, or the result. */
   state: 'start' | 'value' | 'name' | 'separator' | 'complete' | 'invalid' = 'start';
-  /** The open objects and arrays. */
-  readonly #open: Container[] = [];
+  /** The innermost open object or array. */
+  #container = OUTSIDE;
   /** Where the next value belongs. It is undefined if no wanted field lies there. */
   #place: Place | undefined;
   /** The signs that the next value can be or contain. */
@@ -158,7 +149,7 @@ export class JsonFields {
     this.#paths = paths;
     this.#onObject = onObject;
     this.#places = new Array(paths.size);
-    this.#root = emptyPlace(paths.root);
+    this.#root = new Place(paths.root);
     this.#place = this.#root;
   }
 
@@ -170,6 +161,7 @@ export class JsonFields {
   /** Returns the collection to which later writes add all values at one of the wanted paths. */
   collect(path: string): FieldValues {
     const wanted = this.#paths.at(path);
+    this.#collected ??= new Map();
     const values = this.#collected.get(wanted) ?? new FieldValues();
     this.#collected.set(wanted, values);
     return values;
@@ -200,7 +192,21 @@ export class JsonFields {
 
   /** Returns where the last member at one of the wanted paths lies, if the text has one. */
   spanOf(path: string): Span | undefined {
-    return this.#placeOf(this.#paths.at(path))?.span;
+    const place = this.#placeOf(this.#paths.at(path));
+    return place && { start: place.start, end: place.end };
+  }
+
+  /**
+   * Returns the fields that the text has at some wanted paths, in the order of the paths. This is
+   * much faster than asking for each field, if `paths` is always the same array.
+   */
+  fieldsAt(paths: readonly string[]): Readonly<JsonField>[] {
+    const found: Place[] = [];
+    for (const index of this.#paths.indexesOf(paths)) {
+      const place = this.#places[index];
+      if (place !== undefined) found.push(place);
+    }
+    return found;
   }
 
   #placeOf(wanted: WantedField | undefined): Place | undefined {
@@ -208,7 +214,7 @@ export class JsonFields {
   }
 
   /** Returns the value at a path if {@link isExact} holds for it, and `undefined` otherwise. */
-  exactValue(path: string): JsonField['value'] {
+  exactValue(path: string): Scalar | undefined {
     return this.isExact(path) ? this.field(path).value : undefined;
   }
 
@@ -235,11 +241,12 @@ export class JsonFields {
     const tokens = this.#tokens;
     tokens.begin(chunk);
     for (let kind = tokens.next(); kind !== undefined; kind = tokens.next()) this.#read(kind);
+    this.#watched?.flush(tokens);
 
     const maxLength = this.#place?.collected?.isComplete ? MAX_CONDITION_TOKEN : MAX_TEXT;
     const endsInToken = tokens.keepRest(maxLength);
     // No string or literal may stand before or after a single object.
-    if (endsInToken && this.#open.length === 0) this.#rejectToken();
+    if (endsInToken && this.#container === OUTSIDE) this.#rejectToken();
   }
 
   #read(kind: TokenKind): void {
@@ -249,11 +256,11 @@ export class JsonFields {
     if (this.#watcher !== undefined) this.#copyIfWatched(kind, this.#watcher);
     if (kind === 'string') this.#listIfLong();
 
-    const parent = this.#open.at(-1);
-    if (kind === parent?.end) this.#close();
+    const parent = this.#container;
+    if (kind === parent.end) this.#close();
     else if (state === 'separator') this.#readSeparator(kind, parent);
     else if (state === 'value') this.#readValue(kind);
-    else if (state === 'name') this.#readName(kind, parent?.place, parent?.signs);
+    else if (state === 'name') this.#readName(kind, parent.place, parent.signs);
     else if (state === 'start') this.#readStart(kind);
     else this.state = 'invalid';
   }
@@ -269,22 +276,21 @@ export class JsonFields {
 
   /** Adds a token to the watched value to which it belongs, and passes a complete value on. */
   #copyIfWatched(kind: TokenKind, watcher: Watcher): void {
-    const depth = this.#open.length;
+    const { depth } = this.#container;
     if (this.#watched === undefined) {
       const path = this.#place?.wanted.watchedPath;
       if (path === undefined || this.state !== 'value' || kind === '[' || kind === ']') return;
-      this.#watched = { path, depth, json: '' };
+      this.#watched = new WatchedValue(path, depth);
     }
 
     const watched = this.#watched;
-    if (watched.json.length <= MAX_WATCHED_TEXT)
-      watched.json += this.#tokens.bytes > MAX_TEXT ? '""' : this.#tokens.text;
+    watched.add(this.#tokens);
     const isLast =
       depth === watched.depth ? kind !== '{' : kind === '}' && depth === watched.depth + 1;
     if (!isLast) return;
 
     this.#watched = undefined;
-    watcher(watched.path, watched.json.length <= MAX_WATCHED_TEXT ? watched.json : undefined);
+    watcher(watched.path, watched.finish(this.#tokens));
   }
 
   /** Expects an object. If there may be several objects, the text between them is skipped. */
@@ -293,15 +299,15 @@ export class JsonFields {
     else this.#rejectToken();
   }
 
-  #readSeparator(kind: TokenKind, parent: Container | undefined): void {
+  #readSeparator(kind: TokenKind, parent: Container): void {
     if (kind !== ',') {
       this.state = kind === ':' ? 'value' : 'invalid';
       return;
     }
 
-    this.#place = parent?.place;
-    this.#signs = parent?.signs;
-    this.state = parent?.end === '}' ? 'name' : 'value';
+    this.#place = parent.place;
+    this.#signs = parent.signs;
+    this.state = parent.end === '}' ? 'name' : 'value';
     // Embeddings are megabytes of numbers.
     if (this.state === 'value' && !this.#needsValue()) this.#tokens.skipLiterals();
   }
@@ -331,48 +337,56 @@ export class JsonFields {
   /** Counts a string or a literal at a wanted field, and keeps it if it is the first value. */
   #readScalar(kind: TokenKind, place: Place): void {
     const token = this.#tokens.text;
-    if (place.values === 0) {
-      place.value = this.#parse(token);
-      place.digits = unsafeDigitsOf(token, place.value);
+    if (place.values === 0 && token.length <= MAX_TEXT) {
+      place.token = token;
+      if (this.#onObject === undefined && place.value === undefined) this.state = 'invalid';
     }
     place.values++;
     if (place.collected?.isComplete) this.#addValue(token, place.collected);
 
     if (kind === 'string') place.textBytes += this.#tokens.bytes - QUOTES;
-    else if (/^[\d-]/.test(token)) place.numbers++;
+    else if (NUMBER_START.includes(token.charAt(0))) place.numbers++;
     this.#extendSpan(place);
   }
 
   /** Adds a string or a literal to the values of its field. `null` counts as missing. */
   #addValue(token: string, values: FieldValues): void {
     if (token === 'null') return;
-    const value = this.#parse(token, MAX_CONDITION_TOKEN);
+
+    const isKept = token.length <= MAX_CONDITION_TOKEN;
+    const value = isKept ? parseToken(token) : undefined;
+    if (isKept && value === undefined) this.#rejectToken();
     values.add(unsafeDigitsOf(token, value) ?? value?.toString());
   }
 
   /** Notes that a value of a place ends with the current token. */
   #extendSpan(place: Place | undefined): void {
-    if (place?.span !== undefined) place.span.end = this.#tokens.endOffset;
+    if (place !== undefined) place.end = this.#tokens.endOffset;
   }
 
   /** Opens an object or an array, in which `expected` comes first. */
-  #enter(end: Container['end'], expected: 'name' | 'value'): void {
-    this.#open.push({ end, place: this.#place, signs: this.#signs });
+  #enter(end: '}' | ']', expected: 'name' | 'value'): void {
+    const outer = this.#container;
+    const depth = outer.depth + 1;
+    this.#container = { end, place: this.#place, signs: this.#signs, depth, outer };
     const maxDepth = this.#onObject === undefined ? MAX_DEPTH : MAX_RESPONSE_DEPTH;
-    this.state = this.#open.length > maxDepth ? 'invalid' : expected;
+    this.state = depth > maxDepth ? 'invalid' : expected;
   }
 
   /** Closes the innermost object or array. */
   #close(): void {
-    this.#extendSpan(this.#open.pop()?.place);
-    this.state = this.#open.length === 0 ? 'complete' : 'separator';
+    const { place, outer = OUTSIDE } = this.#container;
+    this.#extendSpan(place);
+    this.#container = outer;
+    this.state = outer === OUTSIDE ? 'complete' : 'separator';
     if (this.state === 'complete' && this.#onObject !== undefined) this.#finish(this.#onObject);
   }
 
   /** An object is complete, and others can follow. */
   #finish(onObject: () => void): void {
     onObject();
-    this.#places.fill(undefined);
+    for (const { wanted } of this.#named) this.#places[wanted.index] = undefined;
+    this.#named = [];
     this.state = 'start';
     this.#place = this.#root;
   }
@@ -384,31 +398,24 @@ export class JsonFields {
     this.#place = undefined;
     if (parent === undefined || parent.wanted.members.size === 0) return;
 
-    const name = nameOf(this.#tokens.text);
+    const member = memberOf(parent.wanted, this.#tokens);
     if (this.#onObject === undefined) this.#compared++;
-    if (name === 'unreadable' || this.#compared > MAX_NAMES) {
+    if (member === undefined || this.#compared > MAX_NAMES) {
       this.#rejectToken();
       return;
     }
-    const wanted = parent.wanted.members.get(name.folded);
+    const { wanted } = member;
     if (wanted === undefined) return;
 
-    const place = this.#placeOf(wanted) ?? emptyPlace(wanted, this.#collected.get(wanted));
+    const place = this.#placeOf(wanted) ?? new Place(wanted, this.#collected?.get(wanted));
     const { bytes, endOffset } = this.#tokens;
+    if (place.names === 0) this.#named.push(place);
     place.names++;
-    place.spelling = name.spelling;
-    place.span = { start: endOffset - bytes, end: endOffset };
+    place.spelling = member.spelling;
+    place.start = endOffset - bytes;
+    place.end = endOffset;
     this.#places[wanted.index] = place;
     this.#place = place;
-  }
-
-  /** Returns the value of a string or literal, or undefined if it is too long or invalid. */
-  #parse(token: string, maxLength = MAX_TEXT): JsonField['value'] {
-    if (token.length > maxLength) return undefined;
-
-    const value = parseToken(token);
-    if (value === undefined) this.#rejectToken();
-    return value;
   }
 
   /**
@@ -420,58 +427,11 @@ export class JsonFields {
   }
 }
 
-/** Returns the value of a string or a literal, or `undefined` if it is invalid. */
-function parseToken(token: string): JsonField['value'] {
-  if (PLAIN_STRING.test(token)) return token.slice(1, -1);
-  if (INTEGER.test(token)) return Number(token);
-  try {
-    return JSON.parse(NOT_ASCII.test(token) ? Buffer.from(token, 'latin1').toString() : token);
-  } catch {
-    return undefined;
-  }
-}
-
-/** The name of a member, as it is written and as it is compared. */
-interface Name {
-  readonly spelling: string;
-  readonly folded: string;
-}
-
-const namesInPath = remembered((path): readonly Name[] =>
-  path.split('.').map((spelling) => ({ spelling, folded: foldedName(spelling) })),
-);
-
-/** Reads the token of a name. Bodies, and the events of a stream, repeat the same few names. */
-const nameOf = remembered((token): Name | 'unreadable' => {
-  const spelling = token.length > MAX_TEXT ? undefined : parseToken(detached(token));
-  return typeof spelling === 'string' ? { spelling, folded: foldedName(spelling) } : 'unreadable';
-});
-
 /**
  * Returns a token if it is an integer beyond 2^53, such as a Snowflake ID. Its parsed value is
  * rounded, which would give neighboring IDs one counter.
  */
-function unsafeDigitsOf(token: string, value: JsonField['value']): string | undefined {
+function unsafeDigitsOf(token: string, value: Scalar | undefined): string | undefined {
   const isUnsafe = typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER;
   return isUnsafe && /^-?\d+$/.test(token) ? token : undefined;
-}
-
-function wantedField(index: number): WantedField {
-  return { index, members: new Map(), watchedPath: undefined };
-}
-
-function emptyPlace(wanted: WantedField, collected?: FieldValues): Place {
-  return {
-    wanted,
-    collected,
-    spelling: undefined,
-    span: undefined,
-    names: 0,
-    values: 0,
-    arrays: 0,
-    numbers: 0,
-    textBytes: 0,
-    value: undefined,
-    digits: undefined,
-  };
 }

@@ -3,12 +3,22 @@
  * the bounds of each token, because most tokens of a body are never needed as a string.
  */
 import assert from 'node:assert/strict';
-import type { Buffer } from 'node:buffer';
+import { Buffer } from 'node:buffer';
 import { ByteRuns, viewOf } from './byte-runs.ts';
 
 /** A `literal` is a number or a word, valid or not. Any `other` character is a token, too. */
 export type TokenKind = 'string' | 'literal' | '{' | '}' | '[' | ']' | ':' | ',' | 'other';
 
+/** The value of a string or a literal. */
+export type Scalar = string | number | boolean | null;
+
+/** Longer texts are not kept, unless a condition reads them. */
+export const MAX_TEXT = 1_024;
+
+/** A string of printable ASCII without escapes. */
+const PLAIN_STRING = /^"[ !#-[\]-~]*"$/;
+const INTEGER = /^(?:0|[1-9]\d*)$/;
+const NOT_ASCII = /[^\0-\x7f]/;
 const LITERAL = /[\w.+-]/;
 const COMMA = /,/;
 const SPACE = /[ \t\r\n]/;
@@ -65,6 +75,25 @@ export class JsonTokens {
     return this.#writtenBytes - (this.#text.length - this.#end);
   }
 
+  /** Returns the text between two offsets of complete tokens that end in the current chunk. */
+  between(startOffset: number, endOffset: number): string {
+    const textOffset = this.#writtenBytes - this.#text.length;
+    return this.#text.slice(startOffset - textOffset, endOffset - textOffset);
+  }
+
+  /** Returns a hash of the current token. Clients can easily cause collisions. */
+  hash(): number {
+    const text = this.#text;
+    let hash = 0;
+    for (let at = this.#start; at < this.#end; at++) hash = (31 * hash + text.charCodeAt(at)) | 0;
+    return hash;
+  }
+
+  /** Whether {@link text} would return this token. */
+  equals(token: string): boolean {
+    return token.length === this.#end - this.#start && this.#text.startsWith(token, this.#start);
+  }
+
   /** Continues with the next chunk, which is used until {@link keepRest}. */
   begin(chunk: Buffer): void {
     this.#chunkStart = this.#text.length;
@@ -94,8 +123,10 @@ export class JsonTokens {
     return undefined;
   }
 
-  /** Moves from the current token, a comma, to the last comma of the literals that follow it. */
+  /** If the current token is a comma in a list of literals, moves to the last comma of the list. */
   skipLiterals(): void {
+    if (this.#start === 0 || KINDS[this.#text.charCodeAt(this.#start - 1)] !== 'literal') return;
+
     assert(this.#chunk !== undefined, 'literals are skipped outside of a chunk');
     this.#view ??= viewOf(this.#chunk);
 
@@ -122,6 +153,17 @@ export class JsonTokens {
     this.#chunk = undefined;
     this.#view = undefined;
     return rest !== '';
+  }
+}
+
+/** Returns the value of a string or a literal, or `undefined` if it is invalid. */
+export function parseToken(token: string): Scalar | undefined {
+  if (PLAIN_STRING.test(token)) return token.slice(1, -1);
+  if (INTEGER.test(token)) return Number(token);
+  try {
+    return JSON.parse(NOT_ASCII.test(token) ? Buffer.from(token, 'latin1').toString() : token);
+  } catch {
+    return undefined;
   }
 }
 

@@ -7,7 +7,8 @@ import { MAX_CONDITION_TEXT } from './field-values.ts';
 import type { FormFields } from './form-fields.ts';
 import { MAX_ENCODED_BYTES } from './form-fields.ts';
 import { multipartText, namesOf } from './form-text.ts';
-import { MAX_NAMES, MAX_TEXT } from './json-fields.ts';
+import { MAX_NAMES } from './json-fields.ts';
+import { MAX_TEXT } from './json-tokens.ts';
 
 const CRLF = '\r\n';
 const HEADER_END = CRLF + CRLF;

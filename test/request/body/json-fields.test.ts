@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { MAX_CONDITION_REPEATS } from '../../../src/request/body/field-values.ts';
-import { JsonFields, JsonPaths } from '../../../src/request/body/json-fields.ts';
+import { JsonFields } from '../../../src/request/body/json-fields.ts';
+import { JsonPaths } from '../../../src/request/body/json-paths.ts';
 import { JsonTokens } from '../../../src/request/body/json-tokens.ts';
 import { folded } from '../../../src/request/folded.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
@@ -257,4 +258,40 @@ test('lists the long strings, wherever they are and however they are divided', (
     const listed = spans.map(({ start, end }) => bytes.toString('utf8', start, end));
     assert.deepEqual(listed, strings);
   }
+});
+
+test('keeps names apart whose hashes collide, and the same name in different objects', () => {
+  // `Aa` and `BB` have the same hash.
+  const text = '{"Aa":1,"BB":2,"x":{"Aa":3,"BB":4},"y":{"Aa":5,"BB":6}}';
+  for (const paths of [
+    ['Aa', 'x.BB', 'y.Aa'],
+    ['BB', 'x.Aa', 'y.BB'],
+  ]) {
+    const fields = read(text, paths);
+    assert.deepEqual(
+      paths.map((path) => [fields.field(path).names, fields.field(path).value]),
+      paths.map((path) => [1, path.split('.').reduce((it, name) => it[name], JSON.parse(text))]),
+    );
+  }
+});
+
+test('lists only the fields that the current event has, in the order of the paths', () => {
+  const paths = ['b', 'unwanted', 'a.x', 'c'];
+  const listed: unknown[] = [];
+  const fields = new JsonFields(new JsonPaths(['a.x', 'b', 'c']), () => {
+    listed.push(fields.fieldsAt(paths).map(({ value }) => value));
+  });
+  fields.write(Buffer.from('data: {"a":{"x":1},"b":2}\n\ndata: {"c":null}\n\ndata: {}\n\n'));
+  assert.deepEqual(listed, [[2, 1], [null], []]);
+});
+
+test('creates no string for a name that repeats, and parses no value that nobody asks for', (t) => {
+  const fields = new JsonFields(new JsonPaths(['delta.text']), () => {});
+  const event = (): void => fields.write(Buffer.from('{"id":"a","delta":{"text":"one\\ntwo"}}'));
+  event();
+
+  const text = t.mock.getter(JsonTokens.prototype, 'text');
+  const parse = t.mock.method(JSON, 'parse');
+  event();
+  assert.deepEqual([text.mock.callCount(), parse.mock.callCount()], [1, 0]);
 });

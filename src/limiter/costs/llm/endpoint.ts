@@ -8,6 +8,7 @@
 import { posix } from 'node:path';
 import { percentDecoded } from '../../../base/text/percent-decoding.ts';
 import type { LimitedRequest } from '../../../request/limited-request.ts';
+import { rememberedLast } from '../../../request/remembered.ts';
 import type { Endpoint } from './providers.ts';
 import { OTHER_ENDPOINT, PROVIDER_ENDPOINTS } from './providers.ts';
 import { TOKENLESS_ENDPOINTS } from './tokenless-endpoints.ts';
@@ -20,9 +21,6 @@ const NOT_FREE = ENDPOINTS.filter(({ isFree }) => !isFree);
 const PLAIN_PATH = /^[\w/.:@-]{1,512}$/;
 /** The list of models, or one model. Without the version, the path is common in other APIs. */
 const MODELS_PATH = /\/(?:v1|v1beta|openai)\/models(?:\/[^/]+)?$/;
-
-/** The last result of {@link endpointOf}, which is asked about ten times for each call. */
-let last: { readonly path: string; readonly endpoint: Endpoint } | undefined;
 
 /** Whether only LLM APIs have the path of a request, so that its sender is an LLM client. */
 export function hasDistinctiveLlmPath(request: LimitedRequest): boolean {
@@ -65,13 +63,14 @@ export function isKnownAndMetered(endpoint: Endpoint): boolean {
 
 /** Returns the endpoint of a POST request. */
 export function endpointOf(request: LimitedRequest): Endpoint {
-  const path = request.upstreamPath ?? request.path;
-  if (last?.path !== path) {
-    const endpoint = freeEndpointAt(path) ?? costlyEndpointAt(lenientPath(path)) ?? OTHER_ENDPOINT;
-    last = { path, endpoint };
-  }
-  return last.endpoint;
+  return endpointAt(request.upstreamPath ?? request.path);
 }
+
+/** Each call asks for its endpoint about ten times. */
+const endpointAt = rememberedLast(
+  (path: string): Endpoint =>
+    freeEndpointAt(path) ?? costlyEndpointAt(lenientPath(path)) ?? OTHER_ENDPOINT,
+);
 
 /** Returns the model that the path of a request names, if its endpoint has the model there. */
 export function modelInPath(request: LimitedRequest, endpoint: Endpoint): string | undefined {
@@ -100,7 +99,7 @@ function freeEndpointAt(sentPath: string): Endpoint | undefined {
 }
 
 /** Returns a path without escapes, parameters of segments, and needless slashes. */
-function lenientPath(path: string): string {
+const lenientPath = rememberedLast((path: string): string => {
   const decoded = percentDecoded(path.replace(/;[^/]*/g, '')).replaceAll('\\', '/');
   return posix.normalize(decoded).replace(/\/$/, '');
-}
+});

@@ -42,7 +42,8 @@ export interface Reasoner {
 
 /** Whether a request turns reasoning on. `json` must want the {@link REASONING_OPTIONS}. */
 export function asksForReasoning(json: JsonFields | undefined): boolean {
-  return REASONING_OPTIONS.some((path) => !TURNED_OFF.includes(json?.field(path).value));
+  const options = json?.fieldsAt(REASONING_OPTIONS) ?? [];
+  return options.some(({ value }) => !TURNED_OFF.includes(value));
 }
 
 /** Collects the signs of reasoning in one response. */
@@ -53,12 +54,11 @@ export class ReasoningSigns {
 
   /** Reads the body or one of its events. */
   readObject(json: JsonFields): void {
-    this.#isAnnounced ||= PART_TYPES.some((path) => {
-      const { value } = json.field(path);
-      return typeof value === 'string' && REASONING_TYPE.test(value);
-    });
-    this.#isShown ||= SHOWN_REASONING.some((path) => json.field(path).textBytes > 0);
-    this.#isSilentApi ||= SILENT_APIS.some((path) => json.field(path).names > 0);
+    this.#isAnnounced ||= json
+      .fieldsAt(PART_TYPES)
+      .some(({ value }) => typeof value === 'string' && REASONING_TYPE.test(value));
+    this.#isShown ||= json.fieldsAt(SHOWN_REASONING).some(({ textBytes }) => textBytes > 0);
+    this.#isSilentApi ||= json.fieldsAt(SILENT_APIS).length > 0;
   }
 
   /** Whether the text that a model has sent may lack its reasoning. */

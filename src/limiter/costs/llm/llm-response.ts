@@ -6,7 +6,8 @@
 import type { Buffer } from 'node:buffer';
 import type { ErrorLog } from '../../../base/logger.ts';
 import { fieldValue } from '../../../base/network/flat-fields.ts';
-import { JsonFields, JsonPaths } from '../../../request/body/json-fields.ts';
+import { JsonFields } from '../../../request/body/json-fields.ts';
+import { JsonPaths } from '../../../request/body/json-paths.ts';
 import { Decompressor } from '../decompressor.ts';
 import { REASONING_PATHS, ReasoningSigns } from './hidden-reasoning.ts';
 import { ReportedUsage, USAGE_PATHS } from './reported-usage.ts';
@@ -167,8 +168,7 @@ export class LlmResponse {
   /** Returns the last text at one of the paths that is not empty. */
   #nameAt(paths: readonly string[]): string | undefined {
     let name: string | undefined;
-    for (const path of paths) {
-      const { value } = this.#json.field(path);
+    for (const { value } of this.#json.fieldsAt(paths)) {
       if (typeof value === 'string' && value !== '') name = value;
     }
     return name;
@@ -179,7 +179,7 @@ export class LlmResponse {
     if (typeof type === 'string' && AUDIO_EVENTS.includes(type)) return;
 
     let bytes = 0;
-    for (const path of TEXT_FIELDS) bytes += this.#json.field(path).textBytes;
+    for (const { textBytes } of this.#json.fieldsAt(TEXT_FIELDS)) bytes += textBytes;
     this.generatedBytes += bytes;
     if (bytes > 0) this.textEvents++;
   }

@@ -39,13 +39,23 @@ const BODY_FORMS = USAGE_FORMS.filter(({ isInHeader }) => !isInHeader).map((form
   return { form, locations };
 });
 
+const COUNT_PATHS = [
+  ...new Set(
+    BODY_FORMS.flatMap(({ locations }) => locations)
+      .flatMap(({ fields }) => fields)
+      .map(({ path }) => path),
+  ),
+];
+
 /** The fields that {@link ReportedUsage} reads of a body. */
-export const USAGE_PATHS = BODY_FORMS.flatMap(({ form, locations }) => [
-  ...(form.parents ?? []),
-  ...locations.flatMap(({ fields }) => fields.map(({ path }) => path)),
-  ...(form.resultNumber === undefined ? [] : [form.resultNumber]),
-  ...(form.inputCorrection === undefined ? [] : ['type']),
-]);
+export const USAGE_PATHS = [
+  ...COUNT_PATHS,
+  ...BODY_FORMS.flatMap(({ form }) => [
+    ...(form.parents ?? []),
+    ...(form.resultNumber === undefined ? [] : [form.resultNumber]),
+    ...(form.inputCorrection === undefined ? [] : ['type']),
+  ]),
+];
 
 /**
  * The usage of one response. Events report running totals, and some repeat earlier fields as zeros,
@@ -61,13 +71,17 @@ export class ReportedUsage {
   /** Reads the header of the response, which has alternating names and values. */
   readHeader(header: readonly string[]): void {
     for (const { form, name } of HEADER_FIELDS) {
-      const text = fieldValue(header, name) ?? '';
-      if (/^\d{1,9}$/.test(text)) keepLargest(this.#countsToChange(form, 0), name, Number(text));
+      const text = fieldValue(header, name);
+      if (text === undefined || !/^\d{1,9}$/.test(text)) continue;
+      keepLargest(this.#countsToChange(form, 0), name, Number(text));
     }
   }
 
   /** Reads the body or one of its events, and returns whether it has any number of tokens. */
   readObject(json: JsonFields): boolean {
+    // Most events of a stream have no counts.
+    if (json.fieldsAt(COUNT_PATHS).length === 0) return false;
+
     let hasUsage = false;
     for (const { form, locations } of BODY_FORMS) {
       const reported = countsAt(json, locations);

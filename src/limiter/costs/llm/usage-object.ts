@@ -18,7 +18,9 @@ const namesIn = remembered((path) => path.split('.'));
 
 /** Returns the value at a path such as `cost_details.upstream_inference_cost`. */
 export function valueAt(root: unknown, path: string): unknown {
-  let value = root;
+  if (!isObject(root)) return undefined;
+
+  let value: unknown = root;
   for (const name of namesIn(path)) {
     if (!isObject(value)) return undefined;
     value = value[name];
