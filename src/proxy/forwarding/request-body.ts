@@ -10,16 +10,19 @@ import {
   BUFFER_OBJECT_BYTES,
   COPY_STEP_BYTES,
   concatInSteps,
+  freeChunk,
   ownConcat,
 } from '../../http/read-buffer.ts';
 import type { UpstreamCall } from '../../http/upstream-client.ts';
 import type { Route } from '../router.ts';
 
 /**
- * Chunks are joined in groups of this size, because each is an object, and clients can send
- * single bytes.
+ * Small chunks are joined in groups of up to this size, because each is an object, and clients can
+ * send single bytes.
  */
 const JOINED_CHUNKS = 128;
+/** From this size on, the object of a chunk adds only 1% to its memory. */
+const LARGE_CHUNK_BYTES = 16_384;
 
 /** Follows the arrival of a request body. */
 export interface BodyReader {
@@ -151,11 +154,15 @@ export class RequestBody implements BodyConsumer {
   }
 
   #keep(chunks: Buffer[], chunk: Buffer): void {
+    // A chunk that is a part of a larger buffer keeps all of that buffer in memory.
+    const isCompact = chunk.length >= LARGE_CHUNK_BYTES && chunk.length === chunk.buffer.byteLength;
+    if (isCompact || this.#looseChunks === JOINED_CHUNKS) {
+      if (this.#looseChunks > 1) chunks.push(ownConcat(chunks.splice(-this.#looseChunks)));
+      this.#looseChunks = 0;
+    }
+
     chunks.push(chunk);
-    this.#looseChunks++;
-    if (this.#looseChunks < JOINED_CHUNKS) return;
-    this.#looseChunks = 0;
-    chunks.push(ownConcat(chunks.splice(-JOINED_CHUNKS)));
+    if (!isCompact) this.#looseChunks++;
   }
 
   /** Ends the streamed request with its trailers, or hands over the collected body. */
@@ -176,8 +183,14 @@ export class RequestBody implements BodyConsumer {
     }
   }
 
+  /**
+   * Joins a body that limits read, of which nothing has been sent. The chunks are freed only at the
+   * end, because the steps can be abandoned, and the next reader then needs the chunks.
+   */
   *#joinInSteps(chunks: readonly Buffer[]): Steps<void> {
-    this.#handOver(yield* concatInSteps(chunks));
+    const content = yield* concatInSteps(chunks);
+    for (const chunk of chunks) freeChunk(chunk);
+    this.#handOver(content);
   }
 
   #handOver(content: Buffer): void {
