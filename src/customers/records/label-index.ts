@@ -19,9 +19,9 @@ export class LabelIndex {
   /** Most labels have one client, for which a set would take several times the memory. */
   readonly #clients = new Map<string, string | Set<string>>();
 
-  /** Adds a customer, if it has a label. */
+  /** Adds a customer, if it has a label. A stored label is not validated, and can have any type. */
   add(client: string, { label }: Customer): void {
-    if (label === undefined) return;
+    if (typeof label !== 'string') return;
 
     const key = comparableLabel(label);
     const others = this.#clients.get(key);
@@ -31,7 +31,7 @@ export class LabelIndex {
 
   /** Removes a customer that was added with this record. */
   remove(client: string, { label }: Customer): void {
-    if (label === undefined) return;
+    if (typeof label !== 'string') return;
 
     const key = comparableLabel(label);
     const clients = this.#clients.get(key);

@@ -85,10 +85,10 @@ export class Records {
   readonly #teamsByKey = new Map<string, Team>();
   /** The ID of each rotated key, by the ID of the key that has replaced it. */
   readonly #predecessors = new Map<string, string>();
-  /** It grows with the records, because building it on first use would block the event loop. */
+  /** These two grow with the records, because building them on first use would block too long. */
   readonly #teams = new TeamIndex();
+  readonly #labels = new LabelIndex();
   /** Only the admin API and the status need these indexes, so each is built on its first use. */
-  #labels: LabelIndex | undefined;
   #plans: PlanIndex | undefined;
   /** Counts the customers without a plan of their own, by their team. */
   #heirs: PlanIndex | undefined;
@@ -469,10 +469,6 @@ export class Records {
 
   /** Returns the IDs of all customers that have this label, ignoring case. */
   customersWithLabelEvenIfExpired(label: string): string[] {
-    if (this.#labels === undefined) {
-      this.#labels = new LabelIndex();
-      for (const [client, customer] of this.#clients.customer) this.#labels.add(client, customer);
-    }
     return this.#labels.clientsWith(label);
   }
 
@@ -595,7 +591,7 @@ export class Records {
     const former = customers.get(client);
     if (former !== undefined) {
       this.#teams.remove(client, former);
-      this.#labels?.remove(client, former);
+      this.#labels.remove(client, former);
       this.#plans?.remove(former);
       this.#heirs?.remove(former);
     }
@@ -604,7 +600,7 @@ export class Records {
     const current = customers.get(client);
     if (current !== undefined) {
       this.#teams.add(client, current);
-      this.#labels?.add(client, current);
+      this.#labels.add(client, current);
       this.#plans?.add(current);
       this.#heirs?.add(current);
       if (current.firstDay !== undefined) this.#firstDays.add(current.firstDay);

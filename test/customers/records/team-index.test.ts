@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
+import { LabelIndex } from '../../../src/customers/records/label-index.ts';
 import type { Customer } from '../../../src/customers/records/record.ts';
 import { Records } from '../../../src/customers/records/records.ts';
 import { TeamIndex } from '../../../src/customers/records/team-index.ts';
@@ -29,22 +30,27 @@ it('a team of any size has the members and plans that were added and not removed
   }
 });
 
-it('the first question about a team visits no customer of another team', async (t) => {
+it('the first question about a team or a label visits no other customer', async (t) => {
   const records = new Records(systemClock);
   await records.put([
-    { kind: 'customer', client: 'a', value: { team: 'acme' } },
-    { kind: 'customer', client: 'b', value: { team: 'globex' } },
+    { kind: 'customer', client: 'a', value: { team: 'acme', label: 'Ada' } },
+    { kind: 'customer', client: 'b', value: { team: 'globex', label: 'Grace' } },
   ]);
 
   const add = t.mock.method(TeamIndex.prototype, 'add');
+  const addLabel = t.mock.method(LabelIndex.prototype, 'add');
   assert.equal(records.hasTeamKeys('acme'), true);
-  assert.equal(add.mock.callCount(), 0);
+  assert.deepEqual(records.customersWithLabel('ada'), ['a']);
+  assert.deepEqual([add.mock.callCount(), addLabel.mock.callCount()], [0, 0]);
 });
 
-it('a stored team that is not a string does not stop the loading of records', async () => {
+it('a stored team or label that is not a string does not stop the loading of records', async () => {
   const records = new Records(systemClock);
   for (const team of [null, 42, {}, 'acme']) {
-    await records.put([{ kind: 'customer', client: 'a', value: { team } as Customer }]);
+    await records.put([
+      { kind: 'customer', client: 'a', value: { team, label: team } as Customer },
+    ]);
   }
   assert.deepEqual([...records.teamNames()], ['acme']);
+  assert.deepEqual(records.customersWithLabel('acme'), ['a']);
 });
