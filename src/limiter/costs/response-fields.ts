@@ -6,7 +6,7 @@
 import type { Buffer } from 'node:buffer';
 import type { ErrorLog } from '../../base/logger.ts';
 import { JsonFields } from '../../request/body/json-fields.ts';
-import { JsonPaths } from '../../request/body/json-paths.ts';
+import { jsonPathsOf } from '../../request/body/json-paths.ts';
 import { MAX_COST } from '../demands/request-cost.ts';
 import { Decompressor } from './decompressor.ts';
 
@@ -32,7 +32,7 @@ export class ResponseFields {
   constructor(paths: readonly string[], header: readonly string[], errors: ErrorLog) {
     this.#paths = paths;
     this.#names = [...new Set(paths.map((path) => path.slice(path.lastIndexOf('.') + 1)))];
-    this.#json = new JsonFields(new JsonPaths(paths), () => this.#keep());
+    this.#json = new JsonFields(jsonPathsOf(paths), () => this.#keep());
     this.#decompressor = new Decompressor(header, (chunk) => this.#read(chunk), errors);
   }
 

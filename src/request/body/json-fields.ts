@@ -4,8 +4,9 @@
  */
 import type { Buffer } from 'node:buffer';
 import { FieldValues, MAX_CONDITION_TEXT } from './field-values.ts';
+import { nameOf } from './json-names.ts';
 import type { WantedField } from './json-paths.ts';
-import { JsonPaths, memberOf, namesInPath } from './json-paths.ts';
+import { JsonPaths, namesInPath } from './json-paths.ts';
 import type { JsonSigns } from './json-signs.ts';
 import type { Scalar, TokenKind } from './json-tokens.ts';
 import { JsonTokens, MAX_TEXT, parseToken } from './json-tokens.ts';
@@ -398,20 +399,20 @@ export class JsonFields {
     this.#place = undefined;
     if (parent === undefined || parent.wanted.members.size === 0) return;
 
-    const member = memberOf(parent.wanted, this.#tokens);
+    const name = nameOf(this.#tokens);
     if (this.#onObject === undefined) this.#compared++;
-    if (member === undefined || this.#compared > MAX_NAMES) {
+    if (name === undefined || this.#compared > MAX_NAMES) {
       this.#rejectToken();
       return;
     }
-    const { wanted } = member;
+    const wanted = parent.wanted.members.get(name.folded);
     if (wanted === undefined) return;
 
     const place = this.#placeOf(wanted) ?? new Place(wanted, this.#collected?.get(wanted));
     const { bytes, endOffset } = this.#tokens;
     if (place.names === 0) this.#named.push(place);
     place.names++;
-    place.spelling = member.spelling;
+    place.spelling = name.spelling;
     place.start = endOffset - bytes;
     place.end = endOffset;
     this.#places[wanted.index] = place;

@@ -1,9 +1,8 @@
-/** The fields that a reader wants of JSON, as a tree in which it looks up the names that it meets. */
-import { detached } from '../../base/text/detached.ts';
+/** The fields that a reader wants of JSON, as a tree of their names. */
+import { BoundedCache } from '../../base/bounded-cache.ts';
 import { foldedName } from '../folded.ts';
 import { remembered } from '../remembered.ts';
-import type { JsonTokens } from './json-tokens.ts';
-import { MAX_TEXT, parseToken } from './json-tokens.ts';
+import type { Name } from './json-names.ts';
 
 /** A wanted field, and the wanted fields in it, by folded name. */
 export interface WantedField {
@@ -62,56 +61,27 @@ function wantedField(index: number): WantedField {
   return { index, members: new Map(), watchedPath: undefined };
 }
 
-/** A name in a path, as it is written and as it is compared. */
-interface Name {
-  readonly spelling: string;
-  readonly folded: string;
-}
-
 /** Returns the names in a path such as `usage.total_tokens`. */
 export const namesInPath = remembered((path): readonly Name[] =>
   path.split('.').map((spelling) => ({ spelling, folded: foldedName(spelling) })),
 );
 
-/** What the name of a member means in one wanted object. */
-interface Member {
-  readonly parent: WantedField;
-  /** The name with its quotes and escapes. */
-  readonly token: string;
-  readonly spelling: string;
-  /** It is undefined if the member is not wanted. */
-  readonly wanted: WantedField | undefined;
-}
-
-/** A power of two. The responses of all providers together have a few hundred names. */
-const CACHED_MEMBERS = 4_096;
-/** Longer names would occupy too much memory. */
-const MAX_CACHED_TOKEN = 128;
+/** Clients choose the paths by the conditions that they meet. A tree can take over 10 kB. */
+const MAX_RECENT_TREES = 64;
+const treesByArray = new WeakMap<readonly string[], JsonPaths>();
+const treesByContent = new BoundedCache<string, JsonPaths>(MAX_RECENT_TREES);
 
 /**
- * Bodies, and the events of a stream, repeat the same few names. This direct-mapped cache finds a
- * name where it lies in the text. A `Map` takes three times as long, because it needs a new string.
- * A collision only costs the time to read the name again.
+ * Returns a tree that all requests with these paths share. Most routes always pass the same array,
+ * but a route with conditions creates an array for each request.
  */
-const recentMembers = new Array<Member | undefined>(CACHED_MEMBERS).fill(undefined);
+export function jsonPathsOf(paths: readonly string[]): JsonPaths {
+  const known = treesByArray.get(paths);
+  if (known !== undefined) return known;
 
-/** Reads the current token as a name in an object. Returns `undefined` if it is not readable. */
-export function memberOf(parent: WantedField, tokens: JsonTokens): Member | undefined {
-  if (tokens.bytes > MAX_CACHED_TOKEN) return readMember(parent, tokens.text);
-
-  const position = (tokens.hash() + parent.index) & (CACHED_MEMBERS - 1);
-  const recent = recentMembers[position];
-  if (recent !== undefined && recent.parent === parent && tokens.equals(recent.token)) {
-    return recent;
-  }
-
-  const member = readMember(parent, detached(tokens.text));
-  recentMembers[position] = member;
-  return member;
-}
-
-function readMember(parent: WantedField, token: string): Member | undefined {
-  const spelling = token.length > MAX_TEXT ? undefined : parseToken(token);
-  if (typeof spelling !== 'string') return undefined;
-  return { parent, token, spelling, wanted: parent.members.get(foldedName(spelling)) };
+  const content = JSON.stringify(paths);
+  const tree = treesByContent.get(content) ?? new JsonPaths(paths);
+  treesByContent.set(content, tree);
+  treesByArray.set(paths, tree);
+  return tree;
 }

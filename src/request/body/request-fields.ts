@@ -17,7 +17,7 @@ import { compressionOf } from './compressed-body.ts';
 import { FILE_BYTES, findFiles } from './embedded-files.ts';
 import { FormFields, findValuesAsForm, readUrlEncoded } from './form-fields.ts';
 import { JsonFields } from './json-fields.ts';
-import { JsonPaths } from './json-paths.ts';
+import { jsonPathsOf } from './json-paths.ts';
 import type { JsonSigns } from './json-signs.ts';
 import type { Boundary } from './multipart-fields.ts';
 import { readMultipart } from './multipart-fields.ts';
@@ -133,15 +133,6 @@ export function readFields(
     return readFields(format.declared, content, needed);
   }
   return readJson(content, needed);
-}
-
-/** The requests of a route share their paths. The tree for an LLM call takes over 10 kB. */
-const jsonPaths = new WeakMap<readonly string[], JsonPaths>();
-
-function jsonPathsOf(paths: readonly string[]): JsonPaths {
-  const known = jsonPaths.get(paths) ?? new JsonPaths(paths);
-  jsonPaths.set(paths, known);
-  return known;
 }
 
 function* readJson(

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { MAX_CONDITION_REPEATS } from '../../../src/request/body/field-values.ts';
 import { JsonFields } from '../../../src/request/body/json-fields.ts';
-import { JsonPaths } from '../../../src/request/body/json-paths.ts';
+import { JsonPaths, jsonPathsOf } from '../../../src/request/body/json-paths.ts';
 import { JsonTokens } from '../../../src/request/body/json-tokens.ts';
 import { folded } from '../../../src/request/folded.ts';
 import { randomRuns } from '../../support/inputs/random-runs.ts';
@@ -294,4 +294,9 @@ test('creates no string for a name that repeats, and parses no value that nobody
   const parse = t.mock.method(JSON, 'parse');
   event();
   assert.deepEqual([text.mock.callCount(), parse.mock.callCount()], [1, 0]);
+});
+
+test('requests with equal paths share one tree, even if each has its own array', () => {
+  assert.equal(jsonPathsOf(['model', 'user.id']), jsonPathsOf(['model', 'user.id']));
+  assert.notEqual(jsonPathsOf(['a', 'b']), jsonPathsOf(['a,b']));
 });
