@@ -157,7 +157,7 @@ export class RequestBody implements BodyConsumer {
     // A chunk that is a part of a larger buffer keeps all of that buffer in memory.
     const isCompact = chunk.length >= LARGE_CHUNK_BYTES && chunk.length === chunk.buffer.byteLength;
     if (isCompact || this.#looseChunks === JOINED_CHUNKS) {
-      if (this.#looseChunks > 1) chunks.push(ownConcat(chunks.splice(-this.#looseChunks)));
+      if (this.#looseChunks > 0) chunks.push(ownConcat(chunks.splice(-this.#looseChunks)));
       this.#looseChunks = 0;
     }
 
