@@ -26,7 +26,7 @@ const MAX_REASONS = 5;
 const MAX_KEYS = 2_500;
 /**
  * `JSON.parse` cannot pause, and takes up to 1 µs for each value. The largest response could hold
- * 500,000 values, whereas a key has about ten, unless its certificates leave room for fewer keys.
+ * 500,000 values, but a real key has only about ten.
  */
 const MAX_VALUES = 12 * MAX_KEYS;
 /** Each value in a list or an object follows one of these characters. Strings rarely have them. */

@@ -85,7 +85,7 @@ export class Records {
   readonly #teamsByKey = new Map<string, Team>();
   /** The ID of each rotated key, by the ID of the key that has replaced it. */
   readonly #predecessors = new Map<string, string>();
-  /** These two grow with the records, because building them on first use would block too long. */
+  /** Building the indexes of teams and labels on first use would block the event loop. */
   readonly #teams = new TeamIndex();
   readonly #labels = new LabelIndex();
   /** Only the admin API and the status need these indexes, so each is built on its first use. */
@@ -393,7 +393,7 @@ export class Records {
 
   /** Returns a customer with the plan of its team, unless it names a plan of its own. */
   withTeamPlan(customer: Customer): Customer {
-    if (customer.plan !== undefined || customer.team === undefined) return customer;
+    if (customer.plan !== undefined || typeof customer.team !== 'string') return customer;
 
     const plan = this.teamNamed(customer.team)?.plan;
     return plan === undefined ? customer : { ...customer, plan };

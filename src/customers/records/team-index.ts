@@ -19,7 +19,7 @@ interface Member {
 export class TeamIndex {
   readonly #teams = new Map<string, Members | Member[]>();
 
-  /** Adds a customer, if it has a team. Stored values are not validated, and must not throw. */
+  /** Adds a customer, if it has a team. A stored team is not validated, and can have any type. */
   add(client: string, { team, plan }: Customer): void {
     if (typeof team !== 'string') return;
 
