@@ -1,28 +1,32 @@
 /** Makes the memory of a log entry predictable, because sorting holds tens of thousands of them. */
-import { detached as copyOf } from '../../../base/text/detached.ts';
-import type { LogEntry } from './log-entry.ts';
+import { flatCopy } from '../flat-copy.ts';
+import type { LogEntry, ParsedLine } from './log-entry.ts';
 
 /** The memory of a header apart from its name and its value, expressed in characters. */
 const HEADER_OVERHEAD = 24;
 
 /**
- * Returns the entry with copies of its strings. A parser returns slices of a piece of the log, and
- * V8 keeps the whole piece in memory as long as a slice of it exists.
+ * Returns a parsed line with copies of the strings of its entry. A parser cuts them from a piece of
+ * the log, and V8 keeps the whole piece in memory as long as a slice of it exists.
  */
-export function detached(entry: LogEntry): LogEntry {
+export function detached(parsed: ParsedLine): ParsedLine {
+  return parsed !== 'other' && 'entry' in parsed ? { entry: copyOf(parsed.entry) } : parsed;
+}
+
+function copyOf(entry: LogEntry): LogEntry {
   const { client, host } = entry;
   const headers: Record<string, string> = {};
-  for (const name in entry.headers) headers[name] = copyOf(entry.headers[name] ?? '');
+  for (const name in entry.headers) headers[name] = flatCopy(entry.headers[name] ?? '');
 
   // This runs for each line, and spreading the entry is slower.
   return {
     atMs: entry.atMs,
     wholeSecond: entry.wholeSecond,
     durationMs: entry.durationMs,
-    client: client && copyOf(client),
-    method: copyOf(entry.method),
-    target: copyOf(entry.target),
-    host: host && copyOf(host),
+    client: client && flatCopy(client),
+    method: flatCopy(entry.method),
+    target: flatCopy(entry.target),
+    host: host && flatCopy(host),
     status: entry.status,
     headers,
     known: entry.known,

@@ -108,7 +108,7 @@ export function parseJsonLine(line: string): ParsedLine {
  * is 0 for any line but such a summary. Never throws.
  */
 export function denialsLeftOutBy(line: string): number {
-  if (!line.includes(DENIALS_LEFT_OUT)) return 0;
+  if (!line.trimStart().startsWith('{') || !line.includes(DENIALS_LEFT_OUT)) return 0;
 
   let parsed: unknown;
   try {

@@ -1,6 +1,10 @@
-/** Parses a line of an access log, in a format that it detects or that a pattern describes. */
+/**
+ * Parses a line of an access log, in a format that it detects or that a pattern describes. An entry
+ * does not keep its line in memory.
+ */
 import { parseAwsLine } from './aws-format.ts';
 import { parseCombinedLine } from './combined-format.ts';
+import { detached } from './entry-memory.ts';
 import { parseEnvoyLine } from './envoy-format.ts';
 import { parseHaproxyLine } from './haproxy-format.ts';
 import { parseJsonLine } from './json-format.ts';
@@ -11,11 +15,11 @@ import { patternParser } from './pattern-format.ts';
 export function parseLogLine(line: string): ParsedLine {
   const text = line.trim();
   if (isBlankOrComment(text)) return 'other';
-  if (text.startsWith('{')) return parseJsonLine(text);
+  if (text.startsWith('{')) return detached(parseJsonLine(text));
 
   const combined = parseCombinedLine(text);
   if (combined !== 'other' && 'entry' in combined) return combined;
-  return parseAwsLine(text) ?? parseEnvoyLine(text) ?? parseHaproxyLine(text) ?? combined;
+  return detached(parseAwsLine(text) ?? parseEnvoyLine(text) ?? parseHaproxyLine(text) ?? combined);
 }
 
 /**
@@ -25,7 +29,7 @@ export function parseLogLine(line: string): ParsedLine {
 export function lineParser(pattern: string | undefined): (line: string) => ParsedLine {
   if (pattern === undefined) return parseLogLine;
   const parse = patternParser(pattern);
-  return (line) => (isBlankOrComment(line.trim()) ? 'other' : parse(line));
+  return (line) => (isBlankOrComment(line.trim()) ? 'other' : detached(parse(line)));
 }
 
 function isBlankOrComment(text: string): boolean {
