@@ -63,8 +63,8 @@ const FOREIGN_PARAMETER = /^(?::|\{|<(?:\w+:)?|\[(?=\w+\]))([a-z][\w-]*)/i;
  * and `*`.
  */
 export function splitPattern(pattern: string): readonly [text: string, end: string] {
-  const text = pattern.replace(/\/?\*$/, '');
-  return [text, pattern.slice(text.length)];
+  if (pattern.endsWith('/*')) return [pattern.slice(0, -'/*'.length), '/*'];
+  return pattern.endsWith('*') ? [pattern.slice(0, -'*'.length), '*'] : [pattern, ''];
 }
 
 /**
@@ -145,7 +145,8 @@ export function looseAscii(path: string): string {
 /** {@link loosePath} for a pattern. */
 export function loosePattern(pattern: string): string {
   const [text, end] = splitPattern(pattern);
-  return end === '' ? loosePath(text) : loosePath(text).replace(/^\/$/, '') + end;
+  const loose = loosePath(text);
+  return loose === '/' && end !== '' ? end : loose + end;
 }
 
 const HIGH_BYTE = '%[89A-F][0-9A-F]';
