@@ -9,20 +9,6 @@ export interface KeyPeak {
   readonly untilMs: number;
 }
 
-/** The requests of one key in one second of Unix time. */
-interface Bucket {
-  readonly second: number;
-  requests: number;
-}
-
-/** The last minute in which a key was active. */
-interface Minute {
-  /** The oldest bucket comes first. */
-  readonly buckets: Bucket[];
-  /** The sum of the buckets. */
-  requests: number;
-}
-
 const KEYS_SHOWN = 5;
 const WINDOW_SECONDS = 60;
 /** Bounds the memory. A key may be forgotten if 10,000 others come between two of its requests. */
@@ -59,19 +45,56 @@ export class BusiestKeys {
   #count(second: number, key: string): number {
     let minute = this.#minutes.get(key);
     if (minute === undefined) {
-      minute = { buckets: [], requests: 0 };
+      minute = new Minute();
       this.#minutes.set(key, minute);
     }
+    return minute.add(second);
+  }
+}
 
-    const { buckets } = minute;
-    while (buckets[0] !== undefined && buckets[0].second <= second - WINDOW_SECONDS) {
-      minute.requests -= buckets[0].requests;
-      buckets.shift();
+/** The requests of one key in one second of Unix time. */
+interface Bucket {
+  readonly second: number;
+  readonly requests: number;
+}
+
+/**
+ * The last minute in which a key was active. The latest second is not among the buckets, so that
+ * the many keys with one request per minute need no buckets.
+ */
+class Minute {
+  #second = 0;
+  #requestsInSecond = 0;
+  /** The seconds before the latest, the oldest first. */
+  #earlier: Bucket[] | undefined = undefined;
+  /** The sum of all seconds. */
+  #requests = 0;
+
+  /** Counts a request in a second of Unix time, and returns the requests of the last minute. */
+  add(second: number): number {
+    if (second !== this.#second) this.#moveTo(second);
+    this.#requestsInSecond += 1;
+    this.#requests += 1;
+    return this.#requests;
+  }
+
+  #moveTo(second: number): void {
+    const lastExpired = second - WINDOW_SECONDS;
+    if (this.#requests === 0 || this.#second <= lastExpired) {
+      this.#earlier = undefined;
+      this.#requests = 0;
+    } else {
+      const latest = { second: this.#second, requests: this.#requestsInSecond };
+      if (this.#earlier === undefined) this.#earlier = [latest];
+      else this.#earlier.push(latest);
+
+      const earlier = this.#earlier;
+      while (earlier[0] !== undefined && earlier[0].second <= lastExpired) {
+        this.#requests -= earlier[0].requests;
+        earlier.shift();
+      }
     }
-    const last = buckets.at(-1);
-    if (last?.second === second) last.requests += 1;
-    else buckets.push({ second, requests: 1 });
-    minute.requests += 1;
-    return minute.requests;
+    this.#second = second;
+    this.#requestsInSecond = 0;
   }
 }

@@ -17,12 +17,10 @@ import type { SlidingWindowPolicy, SlidingWindowState } from '../../algorithms/s
 import { slidingWindow } from '../../algorithms/sliding-window.ts';
 import type { Rate } from '../../base/vocabulary/rates.ts';
 import type { Check } from '../../sharing/strategy.ts';
+import { keyOf } from './recording-strategy.ts';
 import { KEYS_COUNTED } from './tally.ts';
 
-/**
- * The rate of the probe. Its count has no effect on the result. It is high because a denial takes
- * more time than an admission.
- */
+/** The rate of the probe. Its count has no effect on the result. */
 export const PROBE_RATE: Rate = { count: 1_000_000, windowMs: 60_000 };
 
 /** What one candidate would have throttled. */
@@ -42,14 +40,27 @@ const COUNTS = [10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000];
 /** Bounds the memory. A counter may be forgotten if this many others are used between its uses. */
 const COUNTERS_FOLLOWED = 200_000;
 
-/** Tries all candidates on the requests of a log, in bounded memory. */
+/** All that is known about one counter of the probe while it is in use. */
+interface Followed {
+  /** The client that the report counts. */
+  readonly key: string;
+  readonly all: Counter;
+  readonly withoutStatic: Counter;
+  /** Whether the key is known to be among the distinct keys of both trials. */
+  isCounted: boolean;
+}
+
+/** Tries all candidates on the requests of a log, with and without those for static files. */
 export class CandidateLimits {
-  readonly #candidates = COUNTS.map((count) => ({ count, denied: 0, keys: new Set<string>() }));
-  readonly #keys = new Set<string>();
+  readonly #all = new Trial();
+  readonly #withoutStatic = new Trial();
   #requests = 0;
-  /** The counters that were used since {@link #youngSince}, and those of the period before. */
-  #young = new Map<string, Counter>();
-  #old = new Map<string, Counter>();
+  /**
+   * The counters that were used since {@link #youngSince}, and those of the period before. A
+   * `BoundedCache` would keep idle counters until it is full, and each can take many kilobytes.
+   */
+  #young = new Map<string, Followed>();
+  #old = new Map<string, Followed>();
   #youngSince = Number.NEGATIVE_INFINITY;
 
   /** The number of requests so far. */
@@ -58,43 +69,30 @@ export class CandidateLimits {
   }
 
   /**
-   * Decides on a request for each candidate.
+   * Decides on a request for each candidate, and returns the key that the report counts it for.
    *
    * @param at Unix milliseconds, which must not be less than in the previous call
-   * @param key the client that the report counts
    * @param checks what the probe has checked. There are several if a request has several keys, such
    *   as the spellings of a token, and each of them must allow it.
    */
-  add(at: number, key: string, checks: readonly Check[]): void {
+  add(at: number, checks: readonly Check[], isStatic: boolean): string {
     this.#requests += 1;
-    if (this.#keys.size < KEYS_COUNTED) this.#keys.add(key);
     this.#forgetIdle(at);
 
-    const counters = checks.map((check) => this.#counterOf(check));
-    for (const counter of counters) counter.expire(at);
+    const followed = checks.map((check) => this.#follow(check));
+    const client = followed[0];
+    assert(client !== undefined, 'a strategy is asked only if there is a check');
+    if (!client.isCounted) this.#countKey(client, isStatic);
 
-    let index = 0;
-    for (const candidate of this.#candidates) {
-      if (!counters.some((counter) => counter.mayDeny(index, candidate.count))) break;
-
-      if (!isAllowed(counters, index, candidate.count, at)) {
-        candidate.denied += 1;
-        if (candidate.keys.size < KEYS_COUNTED) candidate.keys.add(key);
-      }
-      index += 1;
-    }
-    // The times are only needed for the candidates that have no state yet.
-    if (index < COUNTS.length) for (const counter of counters) counter.remember(at);
+    const { key } = client;
+    this.#all.add(at, key, followed.map(counterOfAll));
+    if (!isStatic) this.#withoutStatic.add(at, key, followed.map(counterWithoutStatic));
+    return key;
   }
 
   /** Returns the results so far, from the lowest limit to the highest. */
-  report(): CandidateReport[] {
-    return this.#candidates.map(({ count, denied, keys }) => ({
-      limit: `${count}/1m`,
-      keys: this.#keys.size,
-      denied,
-      deniedKeys: keys.size,
-    }));
+  report(): { all: CandidateReport[]; withoutStatic: CandidateReport[] } {
+    return { all: this.#all.report(), withoutStatic: this.#withoutStatic.report() };
   }
 
   /** Drops the counters that were not used for a whole window, and so have no units. */
@@ -107,15 +105,80 @@ export class CandidateLimits {
     this.#youngSince = at;
   }
 
-  #counterOf({ counter: name, policy }: Check): Counter {
+  #follow({ counter: name, policy }: Check): Followed {
     const young = this.#young.get(name);
     if (young !== undefined) return young;
 
     assert(policy.algorithm === 'sliding-window', 'the probe has the default algorithm');
-    const counter = this.#old.get(name) ?? new Counter(policy);
-    this.#young.set(name, counter);
-    return counter;
+    const followed = this.#old.get(name) ?? {
+      key: keyOf(name),
+      all: new Counter(policy),
+      withoutStatic: new Counter(policy),
+      isCounted: false,
+    };
+    this.#young.set(name, followed);
+    return followed;
   }
+
+  /** The sets of distinct keys are large, so a search in them is slow, and one is often enough. */
+  #countKey(client: Followed, isStatic: boolean): void {
+    client.isCounted = this.#withoutStatic.hasKey(client.key);
+    if (client.isCounted) return;
+
+    this.#all.addKey(client.key);
+    if (isStatic) return;
+    this.#withoutStatic.addKey(client.key);
+    client.isCounted = true;
+  }
+}
+
+const counterOfAll = ({ all }: Followed): Counter => all;
+const counterWithoutStatic = ({ withoutStatic }: Followed): Counter => withoutStatic;
+
+/** What each candidate throttles of one selection of the requests. */
+class Trial {
+  readonly #candidates = COUNTS.map((count) => ({ count, denied: 0, keys: new Set<string>() }));
+  readonly #keys = new Set<string>();
+
+  hasKey(key: string): boolean {
+    return this.#keys.has(key);
+  }
+
+  addKey(key: string): void {
+    if (this.#keys.size < KEYS_COUNTED) this.#keys.add(key);
+  }
+
+  /** Decides on a request of the client `key`, which all of the counters must allow. */
+  add(at: number, key: string, counters: readonly Counter[]): void {
+    let index = 0;
+    for (const candidate of this.#candidates) {
+      if (!mayDeny(counters, index, candidate.count, at)) {
+        // The times are only needed for the candidates that have no state yet.
+        for (const counter of counters) counter.remember(at);
+        return;
+      }
+
+      if (!isAllowed(counters, index, candidate.count, at)) {
+        candidate.denied += 1;
+        if (candidate.keys.size < KEYS_COUNTED) candidate.keys.add(key);
+      }
+      index += 1;
+    }
+  }
+
+  report(): CandidateReport[] {
+    return this.#candidates.map(({ count, denied, keys }) => ({
+      limit: `${count}/1m`,
+      keys: this.#keys.size,
+      denied,
+      deniedKeys: keys.size,
+    }));
+  }
+}
+
+function mayDeny(counters: readonly Counter[], index: number, count: number, at: number): boolean {
+  for (const counter of counters) if (counter.mayDeny(index, count, at)) return true;
+  return false;
 }
 
 /** Charges a request to all counters for one candidate, or to none, as the limiter does. */
@@ -125,18 +188,25 @@ function isAllowed(
   count: number,
   at: number,
 ): boolean {
-  const charged = counters.filter((counter) => counter.windowOf(index, count).charge(at));
-  if (charged.length === counters.length) return true;
+  const first = counters[0];
+  // Fast path: most requests have one key.
+  if (first !== undefined && counters.length === 1) {
+    return first.windowOf(index, count, at).charge(at);
+  }
 
-  for (const counter of charged) counter.windowOf(index, count).refund(at);
+  const windows = counters.map((counter) => counter.windowOf(index, count, at));
+  const charged = windows.filter((window) => window.charge(at));
+  if (charged.length === windows.length) return true;
+
+  for (const window of charged) window.refund(at);
   return false;
 }
 
 /** One counter of the probe, for all candidates. */
 class Counter {
   readonly #probe: SlidingWindowPolicy;
-  /** The times of the recent requests, the oldest first. */
-  readonly #times: number[] = [];
+  /** The times of the recent requests, the oldest first. They expire only when they are read. */
+  #times: number[] = [];
   /** The windows of the lowest candidates, which have come close to denying a request. */
   readonly #windows: Window[] = [];
 
@@ -145,11 +215,13 @@ class Counter {
   }
 
   remember(at: number): void {
-    this.#times.push(at);
+    // Most counters get a single request, and `push` would reserve room for 17.
+    if (this.#times.length === 0) this.#times = [at];
+    else this.#times.push(at);
   }
 
   /** Forgets the times of the buckets that have left the window. */
-  expire(now: number): void {
+  #expire(now: number): void {
     const until = now - this.#probe.windowMs;
     let expired = 0;
     for (const time of this.#times) {
@@ -160,15 +232,21 @@ class Counter {
   }
 
   /** Returns false if neither this candidate nor a higher one needs to see the next request. */
-  mayDeny(index: number, count: number): boolean {
-    return index < this.#windows.length || this.#times.length >= this.#limitOf(count);
+  mayDeny(index: number, count: number, now: number): boolean {
+    if (index < this.#windows.length) return true;
+
+    const limit = this.#limitOf(count);
+    if (this.#times.length >= limit) this.#expire(now);
+    return this.#times.length >= limit;
   }
 
   /** Returns the window of a candidate. All lower candidates must have been asked before. */
-  windowOf(index: number, count: number): Window {
-    const known = this.#windows[index];
-    if (known !== undefined) return known;
+  windowOf(index: number, count: number, now: number): Window {
+    return this.#windows[index] ?? this.#addWindow(count, now);
+  }
 
+  #addWindow(count: number, now: number): Window {
+    this.#expire(now);
     const window = new Window({ ...this.#probe, limit: this.#limitOf(count) });
     for (const time of this.#times) window.charge(time);
     this.#windows.push(window);

@@ -2,6 +2,7 @@
 import type { LocalStrategyOptions } from '../../sharing/local/local-strategy.ts';
 import { LocalStrategy } from '../../sharing/local/local-strategy.ts';
 import type { Check, Reservation } from '../../sharing/strategy.ts';
+import { flatCopy } from './flat-copy.ts';
 
 /** The key by which a limit has counted a request. */
 export interface CheckedKey {
@@ -9,9 +10,15 @@ export interface CheckedKey {
   readonly key: string;
 }
 
-/** Is called with the checks of an evaluation, and their result. */
-export type ReserveListener = (checks: readonly Check[], reservation: Reservation) => void;
+/** How a caller takes part in the evaluations of a replay. */
+export interface ReserveHooks {
+  /** Is called with the checks of each evaluation, and their result. */
+  readonly onReserve?: (checks: readonly Check[], reservation: Reservation) => void;
+  /** Decides on the checks instead of the strategy, which then counts and records nothing. */
+  readonly reserve?: (checks: readonly Check[]) => Reservation;
+}
 
+const NO_KEYS: readonly CheckedKey[] = [];
 /** A sweep visits more counters than this many checks can add, so expired ones do not pile up. */
 const CHECKS_PER_SWEEP = 2_000;
 /** With room for fewer counters, no sweep is skipped, because expired counters cause evictions. */
@@ -19,36 +26,44 @@ const AMPLE_ROOM = 500_000;
 
 /** A {@link LocalStrategy} that records the checked keys. */
 export class RecordingStrategy extends LocalStrategy {
-  readonly #onReserve: ReserveListener | undefined;
+  readonly #hooks: ReserveHooks;
   readonly #maxKeys: number;
-  #checked: CheckedKey[] = [];
+  #checked = NO_KEYS;
   #checksSinceSweep = 0;
 
-  constructor(options: LocalStrategyOptions, onReserve: ReserveListener | undefined) {
+  constructor(options: LocalStrategyOptions, hooks: ReserveHooks) {
     super(options);
-    this.#onReserve = onReserve;
+    this.#hooks = hooks;
     this.#maxKeys = options.maxKeys;
   }
 
-  /** The keys checked since {@link forgetChecked}, one for each limit. */
+  /** The keys checked since {@link forgetChecked}, one for each limit. A list never changes. */
   get checked(): readonly CheckedKey[] {
     return this.#checked;
   }
 
   forgetChecked(): void {
-    this.#checked = [];
+    this.#checked = NO_KEYS;
   }
 
   override reserve(checks: readonly Check[]): Reservation {
-    for (const { limit, counter } of checks) {
-      // A limit has a check for each of its rates, and for its ban.
-      const isRecorded = this.#checked.some((checked) => checked.limit === limit);
-      if (!isRecorded) this.#checked.push({ limit, key: keyOf(counter) });
-    }
+    const { reserve, onReserve } = this.#hooks;
+    if (reserve !== undefined) return reserve(checks);
+
+    for (const check of checks) this.#record(check);
     const reservation = super.reserve(checks);
-    this.#onReserve?.(checks, reservation);
+    onReserve?.(checks, reservation);
     this.#checksSinceSweep += checks.length;
     return reservation;
+  }
+
+  #record({ limit, counter }: Check): void {
+    const earlier = this.#checked;
+    // A limit has a check for each of its rates, and for its ban.
+    for (const checked of earlier) if (checked.limit === limit) return;
+
+    const added = { limit, key: keyOf(counter) };
+    this.#checked = earlier.length === 0 ? [added] : [...earlier, added];
   }
 
   /**
@@ -66,5 +81,5 @@ export class RecordingStrategy extends LocalStrategy {
 
 /** A counter is `LIMIT:STRUCTURE:KEY`, and only the key may contain a colon. */
 export function keyOf(counter: string): string {
-  return counter.slice(counter.indexOf(':', counter.indexOf(':') + 1) + 1);
+  return flatCopy(counter.slice(counter.indexOf(':', counter.indexOf(':') + 1) + 1));
 }

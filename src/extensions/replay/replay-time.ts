@@ -29,15 +29,30 @@ export class ReplayTime {
     }
   }
 
-  /** Moves the clock to the time of the next request, in Unix milliseconds. */
-  async moveTo(at: number): Promise<void> {
+  /**
+   * Moves the clock to the time of the next request, in Unix milliseconds. Returns a promise only
+   * while requests wait, because awaiting one for each line of a log is slow.
+   */
+  moveTo(at: number): Promise<void> | undefined {
     const { clock } = this;
     const step = at - clock.now();
     const isFirst = clock.now() === 0;
     const advance = isFirst ? 0 : Math.min(step, MAX_STEP_MS);
     const until = clock.monotonic() + advance;
 
-    if (this.#waiting > 0) await this.#runWhileWaiting(until);
+    if (this.#waiting > 0) return this.#arriveAfterWaits(until, advance, step);
+    this.#arrive(until, advance, step);
+    return undefined;
+  }
+
+  async #arriveAfterWaits(until: number, advance: number, step: number): Promise<void> {
+    await this.#runWhileWaiting(until);
+    this.#arrive(until, advance, step);
+  }
+
+  /** Ends a step of the wall clock, of which `advance` ms pass, up to the monotonic time `until`. */
+  #arrive(until: number, advance: number, step: number): void {
+    const { clock } = this;
     if (advance > 0) clock.advance(until - clock.monotonic());
     clock.stepWall(step - advance);
   }

@@ -22,7 +22,7 @@ export class StaticFiles {
 
   /** Counts a request if it asks for a static file, and returns whether it does. */
   record({ method, target }: LogEntry): boolean {
-    const pathAndQuery = splitTarget(target).target;
+    const pathAndQuery = target.startsWith('/') ? target : splitTarget(target).target;
     const queryStart = pathAndQuery.indexOf('?');
     const path = queryStart === -1 ? pathAndQuery : pathAndQuery.slice(0, queryStart);
     if ((method !== 'GET' && method !== 'HEAD') || !STATIC_EXTENSION.test(path)) return false;

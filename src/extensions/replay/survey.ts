@@ -1,11 +1,11 @@
 /** Reads access logs once, and collects everything from which `sluice suggest` proposes a limit. */
 import type { Config, LimitConfig } from '../../config/config.ts';
-import type { Check } from '../../sharing/strategy.ts';
+import type { Check, Reservation } from '../../sharing/strategy.ts';
+import { NOT_COUNTED } from '../../sharing/strategy.ts';
 import { BusiestKeys } from './busiest-keys.ts';
 import { CandidateLimits, PROBE_RATE } from './candidate-limits.ts';
 import { LogReader } from './logs/log-reader.ts';
 import type { Progress } from './progress.ts';
-import { keyOf } from './recording-strategy.ts';
 import { ReplayTime } from './replay-time.ts';
 import { StaticFiles } from './static-files.ts';
 import { VirtualInstance } from './virtual-instance.ts';
@@ -29,31 +29,30 @@ export type Survey = Awaited<ReturnType<typeof survey>>;
  * @throws SluiceError SLUICE_USAGE if a log cannot be read, or no log has a request
  */
 export async function survey({ config, logs, pattern, progress }: SurveyOptions) {
-  const all = new CandidateLimits();
-  const withoutStatic = new CandidateLimits();
+  const candidates = new CandidateLimits();
   const staticFiles = new StaticFiles();
   const busiest = new BusiestKeys();
 
   const time = new ReplayTime();
   let isStatic = false;
-  const onReserve = (checks: readonly Check[]): void => {
+  // The probe only names the counters, so it needs no count of its own.
+  const reserve = (checks: readonly Check[]): Reservation => {
     const at = time.clock.now();
-    const key = keyOf(checks[0]?.counter ?? '');
-    all.add(at, key, checks);
-    if (!isStatic) withoutStatic.add(at, key, checks);
-    busiest.add(at, key);
+    busiest.add(at, candidates.add(at, checks, isStatic));
+    return { allowed: true, decisions: checks.map(() => NOT_COUNTED.allow) };
   };
   const instance = new VirtualInstance({
     config: withProbe(config),
     time,
     host: undefined,
-    onReserve,
+    reserve,
   });
 
   const log = new LogReader(logs, pattern);
   for await (const requests of log.read(progress)) {
     for (const { entry, at } of requests) {
-      await time.moveTo(at);
+      const moving = time.moveTo(at);
+      if (moving !== undefined) await moving;
       isStatic = staticFiles.record(entry);
       instance.receive(entry);
     }
@@ -62,9 +61,8 @@ export async function survey({ config, logs, pattern, progress }: SurveyOptions)
   return {
     log: log.report,
     /** The requests that have the key. */
-    counted: all.requests,
-    all: all.report(),
-    withoutStatic: withoutStatic.report(),
+    counted: candidates.requests,
+    ...candidates.report(),
     staticFiles,
     peaks: busiest.peaks,
     fromUntrustedProxies: instance.fromUntrustedProxies,

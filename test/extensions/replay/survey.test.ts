@@ -103,13 +103,28 @@ describe('the candidates of a survey', () => {
     await assertLikeReplay(requests, 'path', [10, 20, 50, 100]);
   });
 
-  it('add no decisions for clients that are below all of them', async (t) => {
+  it('make no decisions for clients that are below all of them', async (t) => {
     const requests = Array.from({ length: 20 }, (_, client) => steady(5, 10, { client })).flat();
     const decide = t.mock.method(slidingWindow, 'decide');
 
     await survey({ config: configWith('ip', [1]), logs: save(requests), progress });
 
-    assert.equal(decide.mock.callCount(), requests.length);
+    assert.equal(decide.mock.callCount(), 0);
+  });
+
+  it('count a client without static files only if it has another request', async () => {
+    const logs = save([
+      ...steady(15, 1, { client: 1, path: '/logo.png' }),
+      { atMs: 0, client: 2, path: '/logo.png' },
+      ...steady(12, 1, { client: 2 }),
+      ...steady(12, 1, { client: 3 }),
+      { atMs: 200_000, client: 3, path: '/logo.png' },
+    ]);
+
+    const { all, withoutStatic } = await survey({ config: configWith('ip', [1]), logs, progress });
+
+    assert.deepEqual(all[0], { limit: '10/1m', keys: 3, denied: 10, deniedKeys: 3 });
+    assert.deepEqual(withoutStatic[0], { limit: '10/1m', keys: 2, denied: 4, deniedKeys: 2 });
   });
 });
 
