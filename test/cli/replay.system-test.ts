@@ -330,6 +330,22 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     );
   });
 
+  it('names standard input wherever it points to a line', () => {
+    const strict = configOf({ each: { key: 'ip', rate: '1/1h', sharing: 'local' } });
+    const lenient = configOf({ each: { key: 'ip', rate: '9/1h', sharing: 'local' } });
+    const lines = `${json(FROM, '192.0.2.1')}\n${json(FROM + 1, '192.0.2.1')}\nrubbish\n`;
+    const gzipTrailerBytes = 8;
+    const input = gzipSync(lines).subarray(0, -gzipTrailerBytes);
+
+    const args = ['src/main.ts', 'replay', '-c', strict, '--against', lenient, '-'];
+    const options = { cwd: ROOT, input, timeout: PATIENCE_MS, encoding: 'utf8' } as const;
+    const { stdout } = spawnSync(process.execPath, args, options);
+
+    assert.match(stdout, /^ +standard input:3: unknown format/m);
+    assert.match(stdout, /^ +standard input: truncated or damaged gzip/m);
+    assert.match(stdout, /^ +standard input:2: .* 192\.0\.2\.1 GET /m);
+  });
+
   it('reads gzip, standard input, several files, and a file up to its damage', async () => {
     const config = configOf({
       each: { key: 'ip', rate: '150/1h', algorithm: 'fixed-window', sharing: 'local' },
