@@ -62,9 +62,13 @@ export function firstReadingsOf(path: NormalPath): string[] {
 /**
  * Adds the paths that result from removing one of the {@link IGNORED_PARTS}.
  *
+ * @param path one of the `readings`
  * @param spellings the most spellings from which `readings` has started, which bounds its length
  */
 export function addShorterReadings(readings: string[], path: string, spellings = 2): void {
+  // Each of the parts has a dot, and the shortest reading of a path usually has none.
+  if (!path.includes('.')) return;
+
   for (const withoutPart of IGNORED_PARTS) {
     if (readings.length >= spellings * READINGS_PER_SPELLING) return;
     const shorter = withoutPart(path);

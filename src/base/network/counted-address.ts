@@ -1,5 +1,7 @@
 /** Reduces a client address to the part by which limits count. */
 import ipaddr from 'ipaddr.js';
+import { BoundedCache } from '../bounded-cache.ts';
+import { detached } from '../text/detached.ts';
 import { IPV4_BITS, IPV6_BITS, ipv4Bits } from './ip-address.ts';
 
 const OCTET_BITS = 8;
@@ -9,6 +11,10 @@ export const GROUP_BITS = 16;
 
 /** Prefixes up to this length are cut from the text, which is ten times as fast as parsing it. */
 const MAX_CUT_PREFIX = 64;
+
+/** The recent networks of addresses, for each prefix length in use. Most clients come back. */
+const recentNetworks = new Map<number, BoundedCache<string, string>>();
+const RECENT_ADDRESSES = 4_000;
 
 /**
  * Returns the part of a client address that limits use as a key: an IPv4 address, or the first
@@ -28,6 +34,20 @@ export function countedAddress(
   }
   if (ipv6Prefix === IPV6_BITS) return address;
 
+  let recent = recentNetworks.get(ipv6Prefix);
+  if (recent === undefined) {
+    recent = new BoundedCache(RECENT_ADDRESSES);
+    recentNetworks.set(ipv6Prefix, recent);
+  }
+  const known = recent.get(address);
+  if (known !== undefined) return known;
+
+  const network = ipv6Network(address, ipv6Prefix);
+  recent.set(detached(address), network);
+  return network;
+}
+
+function ipv6Network(address: string, ipv6Prefix: number): string {
   if (ipv6Prefix > MAX_CUT_PREFIX) {
     const network = ipaddr.IPv6.networkAddressFromCIDR(`${address}/${ipv6Prefix}`);
     return `${network.toRFC5952String()}/${ipv6Prefix}`;

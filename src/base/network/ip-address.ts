@@ -103,6 +103,8 @@ export class CidrSet {
 
   /** Whether a block contains the address, which must be in the form of {@link canonicalIp}. */
   contains(ip: string): boolean {
+    if (this.#v4.length === 0 && this.#v6 === undefined) return this.#hasUnix && ip === UNIX_PEER;
+
     const bits = ipv4Bits(ip);
     if (bits >= 0) return this.#v4.some((block) => Math.floor(bits / block.size) === block.network);
     if (ip === UNIX_PEER) return this.#hasUnix;
