@@ -15,6 +15,8 @@ export type GapReport = NonNullable<ReturnType<LimitGaps['report']>>;
 export class LimitGaps {
   readonly #limit: LimitConfig;
   readonly #isHostKnown: boolean;
+  /** A copy of the key's parts, because V8 iterates slowly over the frozen arrays of a limit. */
+  readonly #keyParts: readonly (readonly KeySource[])[];
   /** The sources that `match` and `except` read. */
   readonly #conditionSources: readonly KeySource[];
   readonly #missing = new Set<string>();
@@ -38,6 +40,7 @@ export class LimitGaps {
   constructor(limit: LimitConfig, isHostKnown: boolean) {
     this.#limit = limit;
     this.#isHostKnown = isHostKnown;
+    this.#keyParts = Array.from(limit.key, (alternatives) => [...alternatives]);
     this.#conditionSources = [...limit.match, ...limit.except].flat().flatMap(({ part }) => part);
   }
 
@@ -49,7 +52,7 @@ export class LimitGaps {
     }
 
     let byAlternative = false;
-    for (const alternatives of this.#limit.key) {
+    for (const alternatives of this.#keyParts) {
       const { isPresent, isUnknown } = this.#inspectKeyPart(alternatives, entry, request);
       if (!isPresent && (isUnknown || this.#recordUnknownStandIn(entry))) {
         this.#counts.unjudged += 1;

@@ -61,7 +61,7 @@ export function parseCombinedLine(line: string): ParsedLine {
   const target = request.text.slice(methodEnd + 1, targetEnd === -1 ? undefined : targetEnd);
 
   const rest = line.slice(request.end);
-  const duration = rest.includes('ms') ? DURATION.exec(rest)?.[1] : undefined;
+  const duration = rest.trimEnd().endsWith('ms') ? DURATION.exec(rest)?.[1] : undefined;
   const { headers, known } = headersAfter(line, request.end);
   return {
     entry: {

@@ -6,7 +6,6 @@ import { MAX_LINE } from './line-splitter.ts';
 const SOURCE = /^(?:(?:\x1b\[[\d;]*m)?[\w.-]+ +\|(?:\x1b\[0m ?| \x1b\[0m| |$)|\[pod\/\S+\] )/;
 /** The time that `--timestamps` adds, and with which a line on a Kubernetes node begins. */
 const TIME = /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d) /;
-const PREFIX = new RegExp(`${SOURCE.source}|${TIME.source}`);
 /** What follows the time on a node (the CRI format). `P` means that the line continues. */
 const STREAM_AND_TAG = /^(stdout|stderr) ([PF])(?: |$)/;
 /** The fields that Docker's `json-file` driver writes. */
@@ -33,7 +32,7 @@ export class ContainerLines {
       return whole === undefined ? [] : [whole];
     }
 
-    if (!PREFIX.test(line)) return [line];
+    if (!hasPrefix(line)) return [line];
 
     const withoutSource = line.replace(SOURCE, '');
     const withoutTime = withoutSource.replace(TIME, '');
@@ -57,6 +56,12 @@ export class ContainerLines {
     this.#unfinished.set(stream, isPartial ? joined : '');
     return isPartial ? undefined : joined;
   }
+}
+
+function hasPrefix(line: string): boolean {
+  // Most lines have none, and single characters rule that out faster than the expressions.
+  const mayHaveSource = line.includes('|') || line[0] === '[';
+  return (mayHaveSource && SOURCE.test(line)) || (line['YYYY'.length] === '-' && TIME.test(line));
 }
 
 /** Returns undefined if Docker's `json-file` driver has not written the line. */

@@ -89,6 +89,18 @@ describe('the combined format', () => {
     );
   });
 
+  it('shares the headers of lines that repeat them, except for X-Forwarded-For', () => {
+    const start = '192.0.2.1 - - [01/Jul/2026:12:00:05 +0000] "GET / HTTP/1.1" 200 5';
+    const line = `${start} "https://a.example/" "say \\"hi\\" \\\\"`;
+    const { headers } = entryOf(line);
+
+    const forwarded = entryOf(`${line} "198.51.100.1"`).headers;
+
+    assert.deepEqual(headers, { referer: 'https://a.example/', 'user-agent': 'say "hi" \\' });
+    assert.deepEqual(forwarded, { ...headers, 'x-forwarded-for': '198.51.100.1' });
+    assert.equal(entryOf(`${line} 12ms`).headers, headers);
+  });
+
   it('may be in the common format, or add a virtual host, X-Forwarded-For or a duration', () => {
     assert.equal(knowsHeader(entryOf(common), 'referer'), false);
     assert.equal(entryOf(`shop.example:443 ${common} "-" "-"`).host, 'shop.example:443');
