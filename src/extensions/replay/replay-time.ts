@@ -50,7 +50,7 @@ export class ReplayTime {
     this.#arrive(until, advance, step);
   }
 
-  /** Ends a step of the wall clock, of which `advance` ms pass, up to the monotonic time `until`. */
+  /** Runs the timers up to the monotonic time `until`. The wall clock skips the rest of `step`. */
   #arrive(until: number, advance: number, step: number): void {
     const { clock } = this;
     if (advance > 0) clock.advance(until - clock.monotonic());
