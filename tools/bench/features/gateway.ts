@@ -13,7 +13,9 @@ export const CONNECTIONS = 16;
 /** Starts `sluice run` on free ports. Unless `config` has `log`, it writes no access log. */
 export async function startGateway(context: Context, config: object): Promise<Gateway> {
   const gateway = await startAsChildProcess({
-    program: [process.execPath, context.main],
+    // Servers are idle while others are measured. V8 would then shrink their heaps, which discards
+    // the compiled code of the request path, and a sample would include its compilation.
+    program: [process.execPath, '--no-memory-reducer', context.main],
     cwd: context.dir,
     // The cache shortens each start, like the one that the command `sluice` has.
     env: { NODE_ENV: 'production', NODE_COMPILE_CACHE: join(dirname(context.main), 'cache') },

@@ -36,7 +36,7 @@ const command = new Command('npm run bench -- features')
   .option('--quick', 'only check that the rows work')
   .option('--seed <number>', 'the seed of all inputs', wholeNumberFrom(0), randomInt(1e9))
   .option('--rounds <number>', 'samples of each feature and baseline', wholeNumberFrom(1), 5)
-  .option('--sample <ms>', 'duration of a sample', wholeNumberFrom(1), 80)
+  .option('--sample <ms>', 'duration of a sample', wholeNumberFrom(1), 200)
   .option('--warm-up <ms>', 'CPU time of each warm-up (default: by row)', wholeNumberFrom(0))
   .option('--checkout <directory>', 'measure the Sluice of another checkout')
   .addOption(

@@ -8,7 +8,7 @@ import { sampleRequests, startGateway } from './gateway.ts';
 import type { Context, Row, Sampler } from './row.ts';
 
 /** V8 needs tens of thousands of requests to compile the whole path of a request. */
-const WARM_UP_MS = 3_000;
+export const WARM_UP_MS = 8_000;
 
 /** All rows share this baseline, which saves a start and a warm-up for each of them. */
 let plainGet: Sampler | undefined;

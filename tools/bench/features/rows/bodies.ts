@@ -14,6 +14,7 @@ import { startUpstream } from '../../../../test/support/stand-ins/upstream.ts';
 import { eventually } from '../../../../test/support/time/eventually.ts';
 import { sampleFunction } from '../cpu-time.ts';
 import { CONNECTIONS, sampleRequests, startGateway } from '../gateway.ts';
+import { WARM_UP_MS } from '../proxy-row.ts';
 import type { Context, Row, Sampler } from '../row.ts';
 import * as inputs from './body-inputs.ts';
 
@@ -38,8 +39,8 @@ const RATE = '1000000000/1d';
 const BY_USER = { key: 'body:user', rate: RATE };
 /** Calls with larger bodies are sent one after another, so that none waits for memory. */
 const MAX_PARALLEL_BYTES = 100_000;
-/** The feature of a row with a target warms two gateways up, and its result must be steady. */
-const TARGET_WARM_UP_MS = 2_000;
+/** A row that subtracts the time of forwarding warms two gateways up. */
+const READING_WARM_UP_MS = 4_000;
 
 function jsonResponse(body: string | Buffer, headers = {}): Response {
   return { headers: { ...JSON_TYPE, ...headers }, parts: [body] };
@@ -133,7 +134,7 @@ function readingRow(
     baseline: '`JSON.parse`',
     unit: 'kB',
     quickSize: Math.min(row.size, 10),
-    ...(row.target && { warmUpMs: TARGET_WARM_UP_MS }),
+    warmUpMs: READING_WARM_UP_MS,
     ...row,
     async prepare(context) {
       const [call, baseline] = create(context.random, context.size);
@@ -170,6 +171,7 @@ function callRow(
   create: (random: Random, size: number) => Call,
 ): Row {
   return {
+    warmUpMs: WARM_UP_MS,
     ...row,
     baseline: baseline === 'get' ? 'a plain GET' : 'forwarding it',
     unit: 'kB',
@@ -180,12 +182,22 @@ function callRow(
   };
 }
 
-/** An LLM call runs so much code that V8 keeps compiling for tens of thousands of calls. */
-const LLM_CALL = { name: 'bodies/llm-call', size: 1, target: { usual: 3 }, warmUpMs: 10_000 };
+/** An LLM call runs so much code that V8 keeps compiling for about 50,000 calls. */
+const SMALL_CALL = { size: 1, warmUpMs: 30_000 };
+const LLM_CALL = { ...SMALL_CALL, name: 'bodies/llm-call', target: { usual: 3 } };
+/** This limit reads one field of each body of a call, but knows no endpoints, prices or holds. */
+const BY_TWO_FIELDS = {
+  limit: { key: 'body:model', rate: RATE, cost: { response: 'body:usage.total_tokens' } },
+  units: inputs.CALL_TOKENS,
+};
 const UNZIPPING = { baseline: '`gunzipSync` and `JSON.parse`' };
 
 export const BODY_ROWS: readonly Row[] = [
   callRow(LLM_CALL, 'get', (random, size) => chatCall(random, inputs.chatRequest(random, size))),
+  callRow({ ...SMALL_CALL, name: 'bodies/two-fields' }, 'get', (random, size) => ({
+    ...chatCall(random, inputs.chatRequest(random, size)),
+    ...BY_TWO_FIELDS,
+  })),
   readingRow({ name: 'bodies/prompt', size: 400, target: { usual: 2 } }, (random, size) => {
     const json = inputs.chatRequest(random, size);
     return [chatCall(random, json), parsing(json)];

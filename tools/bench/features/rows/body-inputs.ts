@@ -16,6 +16,8 @@ const USAGE = {
   prompt_tokens_details: { cached_tokens: 0, audio_tokens: 0 },
   completion_tokens_details: { reasoning_tokens: 0, audio_tokens: 0 },
 };
+/** The tokens of {@link USAGE}. */
+export const CALL_TOKENS = USAGE.total_tokens;
 /** The list price of {@link USAGE}, in millionths of a dollar. */
 export const CALL_UNITS = 1_500;
 

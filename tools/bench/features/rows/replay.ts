@@ -83,7 +83,7 @@ export const REPLAY_ROWS: readonly Row[] = [
     baseline: 'GoAccess',
     size: 100_000,
     target: { large: 0.5 },
-    maxRounds: 2,
+    maxRounds: 3,
     prepare(context) {
       const log = writeLog(context, { format: 'combined' });
       return { feature: replay(context, log), baseline: goAccess(context, log) };
@@ -99,7 +99,7 @@ export const REPLAY_ROWS: readonly Row[] = [
     baseline: 'replay',
     size: 100_000,
     target: { usual: 1.5, large: 1.5 },
-    maxRounds: 2,
+    maxRounds: 3,
     prepare(context) {
       const log = writeLog(context, { format: 'combined' });
       return { feature: suggest(context, log), baseline: replay(context, log) };
