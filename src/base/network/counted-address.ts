@@ -12,7 +12,7 @@ export const GROUP_BITS = 16;
 /** Prefixes up to this length are cut from the text, which is ten times as fast as parsing it. */
 const MAX_CUT_PREFIX = 64;
 
-/** The recent networks of addresses, for each prefix length in use. Most clients come back. */
+/** The recent networks of addresses, for each configured prefix length. Most clients return. */
 const recentNetworks = new Map<number, BoundedCache<string, string>>();
 const RECENT_ADDRESSES = 4_000;
 
@@ -47,7 +47,12 @@ export function countedAddress(
   return network;
 }
 
-function ipv6Network(address: string, ipv6Prefix: number): string {
+/**
+ * Like {@link countedAddress} for an IPv6 address, but without its cache for each prefix length.
+ * Use it for lengths that come from lists or records, which can have all 128.
+ */
+export function ipv6Network(address: string, ipv6Prefix: number): string {
+  if (ipv6Prefix === IPV6_BITS) return address;
   if (ipv6Prefix > MAX_CUT_PREFIX) {
     const network = ipaddr.IPv6.networkAddressFromCIDR(`${address}/${ipv6Prefix}`);
     return `${network.toRFC5952String()}/${ipv6Prefix}`;
