@@ -5,6 +5,7 @@ import { systemClock } from '../../../src/base/clock.ts';
 import { LabelIndex } from '../../../src/customers/records/label-index.ts';
 import type { Customer } from '../../../src/customers/records/record.ts';
 import { Records } from '../../../src/customers/records/records.ts';
+import { teamId } from '../../../src/customers/records/team-id.ts';
 import { TeamIndex } from '../../../src/customers/records/team-index.ts';
 
 it('a team of any size has the members and plans that were added and not removed', () => {
@@ -53,4 +54,15 @@ it('a stored team or label that is not a string does not stop the loading of rec
   }
   assert.deepEqual([...records.teamNames()], ['acme']);
   assert.deepEqual(records.customersWithLabel('acme'), ['a']);
+});
+
+it('a customer whose stored team is not a string inherits no plan', async () => {
+  const records = new Records(systemClock);
+  await records.put([
+    { kind: 'team', client: teamId('acme'), value: { name: 'acme', plan: 'pro' } },
+  ]);
+  assert.equal(records.withTeamPlan({ team: 'acme' }).plan, 'pro');
+  for (const team of [null, 42, {}]) {
+    assert.equal(records.withTeamPlan({ team } as Customer).plan, undefined);
+  }
 });

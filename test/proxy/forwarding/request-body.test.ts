@@ -60,3 +60,9 @@ test('needs little more memory than the bytes, however a client mixes the sizes 
     assert.ok(finishJoin()?.equals(sent));
   }
 });
+
+test('does not keep the buffer of a single small chunk between large chunks', () => {
+  const { chunks, sent, finishJoin } = receive(Array(70).fill([100, 16_384]).flat());
+  for (const chunk of chunks) if (chunk.length === 100) chunk.fill(0);
+  assert.ok(finishJoin()?.equals(sent));
+});
