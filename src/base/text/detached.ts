@@ -1,7 +1,7 @@
 /** Copies the parts of a request or a reply that are stored. */
 
 /** V8 copies shorter substrings by itself (`SlicedString::kMinLength`). */
-const MIN_SLICE_LENGTH = 13;
+export const MIN_SLICE_LENGTH = 13;
 
 /**
  * Copies a string. A substring keeps the original string in memory, so use this to store a part of

@@ -20,7 +20,7 @@ import type { Check } from '../../sharing/strategy.ts';
 import { keyOf } from './recording-strategy.ts';
 import { KEYS_COUNTED } from './tally.ts';
 
-/** The rate of the probe. Its count has no effect on the result. */
+/** The rate of the probe. Any count would give the same result. */
 export const PROBE_RATE: Rate = { count: 1_000_000, windowMs: 60_000 };
 
 /** What one candidate would have throttled. */
@@ -120,7 +120,7 @@ export class CandidateLimits {
     return followed;
   }
 
-  /** The sets of distinct keys are large, so a search in them is slow, and one is often enough. */
+  /** Searching the large sets of keys is slow. A key in the smaller set is in both sets. */
   #countKey(client: Followed, isStatic: boolean): void {
     client.isCounted = this.#withoutStatic.hasKey(client.key);
     if (client.isCounted) return;

@@ -1,7 +1,5 @@
 /** Copies the strings that a replay stores by the thousand. */
-
-/** V8 copies shorter substrings by itself (`SlicedString::kMinLength`). */
-const MIN_SLICE_LENGTH = 13;
+import { MIN_SLICE_LENGTH } from '../../base/text/detached.ts';
 
 /**
  * Copies a string, so that it does not keep the string from which it was cut in memory.

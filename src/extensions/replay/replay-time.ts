@@ -31,7 +31,8 @@ export class ReplayTime {
 
   /**
    * Moves the clock to the time of the next request, in Unix milliseconds. Returns a promise only
-   * while requests wait, because awaiting one for each line of a log is slow.
+   * while requests wait, because awaiting one for each line of a log is slow. Other promises
+   * therefore settle only between batches of lines, so no decision may depend on them.
    */
   moveTo(at: number): Promise<void> | undefined {
     const { clock } = this;

@@ -36,8 +36,8 @@ function copyOf(entry: LogEntry): LogEntry {
 }
 
 /**
- * Returns the size of those parts of a {@link detached} entry that a client chooses. The unit is
- * the character, which takes one or two bytes.
+ * Returns the size of those parts of an entry that a client chooses. The unit is the character,
+ * which takes one or two bytes.
  */
 export function charactersOf({ method, target, host, headers, known, masked }: LogEntry): number {
   let characters = method.length + target.length + (host?.length ?? 0);
