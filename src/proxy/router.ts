@@ -33,6 +33,7 @@ import type { NormalizedRequest } from '../request/normalized-request.ts';
 import {
   addShorterReadings,
   firstReadingsOf,
+  hasPlainSegments,
   loadsAsset,
   loadsPlainAsset,
   mayHideDotSegment,
@@ -71,6 +72,8 @@ export class Router {
   #needsLoose = false;
   /** Whether any route depends on the spelling of paths. */
   #needsExact = false;
+  /** Whether any route has another path pattern than `/*`. */
+  #hasPaths = false;
   /** The most segments that a path pattern has. */
   #maxSegments = 0;
   /** Each lookup writes its matches into these arrays, so that it allocates nothing. */
@@ -129,12 +132,18 @@ export class Router {
       const mayHaveOtherReadings = route.match.pathMode === 'loose' && route.upstream !== undefined;
       // Frameworks ignore parts such as `.json` or `/index.php`. All of these contain a dot, so a
       // path without a dot has no shorter reading.
-      if (mayHaveOtherReadings && request.spellings.match.includes('.'))
+      const hasReadings = mayHaveOtherReadings && request.spellings.match.includes('.');
+      if (hasReadings && this.#readingsMatter(request.spellings))
         route = this.#withLimitsOfReadings(route, request);
     }
     if (typeof route === 'object') return route;
     request.error = route === 'ambiguous' ? HTTP_ERRORS.ambiguousPath : HTTP_ERRORS.noRoute;
     return undefined;
+  }
+
+  /** Whether a shorter reading of a path can have another route, or make the path ambiguous. */
+  #readingsMatter(path: NormalPath): boolean {
+    return this.#hasPaths || !hasPlainSegments(path) || mayHideDotSegment(path.match);
   }
 
   /**
@@ -233,6 +242,7 @@ export class Router {
     // Applications handle HEAD like GET, so a route for GET also matches HEAD (RFC 9110, 9.3.2).
     const accepted = methods?.includes('GET') ? [...methods, 'HEAD'] : methods;
     const spelling = normalizePattern(path ?? '/*');
+    if (spelling !== '/*') this.#hasPaths = true;
     this.#maxSegments = Math.max(this.#maxSegments, spelling.split('/').length - 1);
     const loose = this.#loose.at(host, loosePattern(spelling));
     const exact = this.#exact.at(host, spelling);

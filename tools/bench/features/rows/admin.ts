@@ -141,6 +141,7 @@ export const ADMIN_ROWS: readonly Row[] = [
     unit: 'customers',
     quickSize: 20,
     target: { growth: 12 },
+    warmUpMs: 4_000,
     async prepare(context) {
       const shop = await startShop(context, 'disk');
       const clients = await listCustomers(shop);

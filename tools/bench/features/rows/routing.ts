@@ -52,7 +52,12 @@ export const ROUTING_ROWS: readonly Row[] = [
       const { random, size } = context;
       const drawPath = () => times(size / SEGMENT_BYTES, () => `/${drawWord(random, 7)}`).join('');
       const requests = times(100, () => ({ path: `${drawPath()}.json` }));
-      return sampleProxy(context, { limits: limitBy('path') }, { requests });
+      // With a second route, the router also looks up the path without `.json`.
+      const routes = [
+        { match: { path: '/login' }, upstream: 'app' },
+        { upstream: 'app', limits: ['limit'] },
+      ];
+      return sampleProxy(context, { routes, limits: limitBy('path') }, { requests });
     },
   }),
   besidePlainGet({
