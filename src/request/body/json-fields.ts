@@ -239,8 +239,12 @@ export class JsonFields {
    * @param chunk at most what one read of a socket returns, because it is read without a pause
    */
   write(chunk: Buffer): void {
+    for (let at = 0; at < chunk.length; at = this.#tokens.pieceEnd) this.#readPiece(chunk, at);
+  }
+
+  #readPiece(chunk: Buffer, start: number): void {
     const tokens = this.#tokens;
-    tokens.begin(chunk);
+    tokens.begin(chunk, start);
     for (let kind = tokens.next(); kind !== undefined; kind = tokens.next()) this.#read(kind);
     this.#watched?.flush(tokens);
 

@@ -22,6 +22,7 @@ const NOT_ASCII = /[^\0-\x7f]/;
 const LITERAL = /[\w.+-]/;
 const COMMA = /,/;
 const SPACE = /[ \t\r\n]/;
+const COMMA_BYTE = ','.charCodeAt(0);
 const BACKSLASH = '\\'.charCodeAt(0);
 
 /** The kind of token that each character of Latin-1 begins. */
@@ -41,18 +42,28 @@ const LITERAL_LIST = new ByteRuns([
 ]);
 
 /**
- * A cursor over the tokens of a text. For each chunk, call {@link begin}, then {@link next} until
- * it returns `undefined`, and then {@link keepRest}.
+ * After a list of literals with this many bytes, a piece has only this many bytes. Another list
+ * probably follows, and turning it into a string would take half as long as skipping it.
+ */
+const LONG_LIST_BYTES = 1_024;
+
+/**
+ * A cursor over the tokens of a text. It reads a chunk in pieces, usually in a single piece. For
+ * each piece, call {@link begin}, then {@link next} until it returns `undefined`, and then
+ * {@link keepRest}.
  */
 export class JsonTokens {
-  /** The incomplete token of earlier chunks, followed by the current chunk, in Latin-1. */
+  /** The position in the chunk at which the next piece begins. */
+  pieceEnd = 0;
+  /** The incomplete token of earlier pieces, followed by the current piece, in Latin-1. */
   #text = '';
   #chunk: Buffer | undefined = undefined;
   /** The bytes of the current chunk, once {@link skipLiterals} has needed them. */
   #view: DataView | undefined = undefined;
-  /** The position in `#text` at which the current chunk begins. */
+  /** The position in `#text` at which the current chunk begins, which can be negative. */
   #chunkStart = 0;
-  /** The bytes of all chunks so far. */
+  #followsLongList = false;
+  /** The bytes of all pieces so far. */
   #writtenBytes = 0;
   /** The bytes that were cut from the token at the start of `#text`, because it is too long. */
   #cutBytes = 0;
@@ -75,7 +86,7 @@ export class JsonTokens {
     return this.#writtenBytes - (this.#text.length - this.#end);
   }
 
-  /** Returns the text between two offsets of complete tokens that end in the current chunk. */
+  /** Returns the text between two offsets of complete tokens that end in the current piece. */
   between(startOffset: number, endOffset: number): string {
     const textOffset = this.#writtenBytes - this.#text.length;
     return this.#text.slice(startOffset - textOffset, endOffset - textOffset);
@@ -94,16 +105,20 @@ export class JsonTokens {
     return token.length === this.#end - this.#start && this.#text.startsWith(token, this.#start);
   }
 
-  /** Continues with the next chunk, which is used until {@link keepRest}. */
-  begin(chunk: Buffer): void {
-    this.#chunkStart = this.#text.length;
-    this.#text += chunk.toString('latin1');
+  /** Continues with the piece of a chunk that begins at `start`, until {@link keepRest}. */
+  begin(chunk: Buffer, start: number): void {
+    const isShortened = this.#followsLongList && start + LONG_LIST_BYTES < chunk.length;
+    if (isShortened) this.#followsLongList = false;
+    this.pieceEnd = isShortened ? start + LONG_LIST_BYTES : chunk.length;
+
+    this.#chunkStart = this.#text.length - start;
+    this.#text += chunk.toString('latin1', start, this.pieceEnd);
     this.#chunk = chunk;
-    this.#writtenBytes += chunk.length;
+    this.#writtenBytes += this.pieceEnd - start;
     this.#end = 0;
   }
 
-  /** Moves to the next token and returns its kind, unless the chunk has no more complete tokens. */
+  /** Moves to the next token and returns its kind, unless the piece has no more complete tokens. */
   next(): TokenKind | undefined {
     const text = this.#text;
     for (let start = this.#end; start < text.length; start++) {
@@ -131,13 +146,28 @@ export class JsonTokens {
     this.#view ??= viewOf(this.#chunk);
 
     const comma = this.#start - this.#chunkStart;
-    const listEnd = LITERAL_LIST.endOf(this.#view, comma, this.#chunk.length);
-    this.#start = this.#text.lastIndexOf(',', this.#chunkStart + listEnd - 1);
-    this.#end = this.#start + 1;
+    let last = LITERAL_LIST.endOf(this.#view, comma, this.#chunk.length) - 1;
+    while (this.#view.getUint8(last) !== COMMA_BYTE) last--;
+    if (last - comma >= LONG_LIST_BYTES) this.#followsLongList = true;
+
+    if (last < this.pieceEnd) {
+      this.#start = this.#chunkStart + last;
+      this.#end = this.#start + 1;
+    } else this.#skipPieceUntil(last + 1);
+  }
+
+  /** Extends the piece to a position in the chunk, and leaves no token in it. */
+  #skipPieceUntil(end: number): void {
+    this.#writtenBytes += end - this.pieceEnd;
+    this.pieceEnd = end;
+    this.#text = '';
+    this.#cutBytes = 0;
+    this.#start = 0;
+    this.#end = 0;
   }
 
   /**
-   * Ends a chunk, and returns whether it ends with an incomplete token. A token that is longer than
+   * Ends a piece, and returns whether it ends with an incomplete token. A token that is longer than
    * `maxLength` is replaced by a short one of its kind that is still too long.
    */
   keepRest(maxLength: number): boolean {

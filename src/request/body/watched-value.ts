@@ -37,7 +37,7 @@ export class WatchedValue {
     this.#end = endOffset;
   }
 
-  /** Copies the tokens that have been added. Call it before their chunk ends. */
+  /** Copies the tokens that have been added. Call it before their piece ends. */
   flush(tokens: JsonTokens): void {
     this.#append(tokens.between(this.#start, this.#end));
     this.#start = this.#end;

@@ -300,3 +300,17 @@ test('requests with equal paths share one tree, even if each has its own array',
   assert.equal(jsonPathsOf(['model', 'user.id']), jsonPathsOf(['model', 'user.id']));
   assert.notEqual(jsonPathsOf(['a', 'b']), jsonPathsOf(['a,b']));
 });
+
+test('turns little of long lists into strings, and finds what lies between them', (t) => {
+  const vector = Array.from({ length: 1_536 }, (_, index) => (index - 500) / 7e5);
+  const data = Array.from({ length: 20 }, (_, index) => ({ vector, index }));
+  const text = JSON.stringify({ data, a: 1 }, null, 2);
+  const converted = t.mock.method(Buffer.prototype, 'toString');
+  const fields = read(text, ['data.index', 'a'], 65_536);
+  const bytes = converted.mock.calls.reduce((sum, { result }) => sum + String(result).length, 0);
+
+  assert.ok(bytes < text.length / 5, `${bytes} of ${text.length} bytes`);
+  assert.deepEqual([fields.state, fields.field('data.index').values], ['complete', 20]);
+  const { start, end } = fields.spanOf('a') ?? {};
+  assert.equal(text.slice(start, end), '"a": 1');
+});
