@@ -57,8 +57,11 @@ export class RecordPages {
     const names =
       among?.filter((name) => name > after).sort() ?? (await this.#namesOf(values)).after(after);
 
+    // Without a filter, the first `count` names usually fill the page.
+    const wanted = includes === undefined ? count : RECORDS_PER_ITERATION;
+    const batchSize = Math.min(wanted, RECORDS_PER_ITERATION);
     const page: [name: string, value: Value][] = [];
-    for await (const batch of yieldingPages(this.#clock, names, RECORDS_PER_ITERATION)) {
+    for await (const batch of yieldingPages(this.#clock, names, batchSize)) {
       for (const name of batch) {
         const value = values.get(name);
         if (value === undefined || includes?.(value) === false) continue;
