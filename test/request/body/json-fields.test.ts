@@ -307,7 +307,8 @@ test('turns little of long lists into strings, and finds what lies between them'
   const text = JSON.stringify({ data, a: 1 }, null, 2);
   const converted = t.mock.method(Buffer.prototype, 'toString');
   const fields = read(text, ['data.index', 'a'], 65_536);
-  const bytes = converted.mock.calls.reduce((sum, { result }) => sum + String(result).length, 0);
+  let bytes = 0;
+  for (const { result } of converted.mock.calls) bytes += String(result).length;
 
   assert.ok(bytes < text.length / 5, `${bytes} of ${text.length} bytes`);
   assert.deepEqual([fields.state, fields.field('data.index').values], ['complete', 20]);
