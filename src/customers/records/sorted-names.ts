@@ -1,5 +1,6 @@
 /** Keeps the names of records in order, so that a page of a list needs no search of all records. */
 import assert from 'node:assert/strict';
+import { firstIndex } from '../../base/first-index.ts';
 
 /** A change moves up to this many names, and a chunk that grows beyond them is split in half. */
 const MAX_CHUNK_NAMES = 512;
@@ -73,16 +74,4 @@ function lastOf(chunk: readonly string[]): string {
   const last = chunk.at(-1);
   assert.ok(last !== undefined, 'an empty chunk was not removed');
   return last;
-}
-
-/** Finds the first item that passes a test which all later items pass, or returns the length. */
-function firstIndex<Item>(items: readonly Item[], passes: (item: Item) => boolean): number {
-  let low = 0;
-  let high = items.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (passes(items[middle] as Item)) high = middle;
-    else low = middle + 1;
-  }
-  return low;
 }

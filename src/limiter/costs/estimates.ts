@@ -6,6 +6,7 @@
  * units, because one key can use models with very different prices.
  */
 import { BoundedCache } from '../../base/bounded-cache.ts';
+import { firstIndex } from '../../base/first-index.ts';
 
 /** How many keys are remembered, and how many responses of each. */
 const MAX_KEYS = 2_000;
@@ -121,8 +122,7 @@ class RecentSizes {
 
   /** Returns the number of sizes that are at most `size`. */
   #countUpTo(size: number): number {
-    const firstAbove = this.#sorted.findIndex((each) => each > size);
-    return firstAbove === -1 ? this.#sorted.length : firstAbove;
+    return firstIndex(this.#sorted, (each) => each > size);
   }
 
   /** Returns the size that covers `share` of the sizes above `threshold`, or 0 without any. */
