@@ -81,7 +81,7 @@ export class FlowScheduler<Entry extends FlowEntry> {
     return this.#queuedCalls;
   }
 
-  /** Whether no request is queued or in flight. */
+  /** Whether no request is queued, or in flight with a permit or for a limit with `fair`. */
   get isIdle(): boolean {
     return this.#counters.size === 0;
   }
@@ -122,15 +122,17 @@ export class FlowScheduler<Entry extends FlowEntry> {
    */
   dispatch(entry: Entry): void {
     assert(!this.#flowOf.inFlight.has(entry), 'a request has one evaluation at a time');
-    this.#addToFlow(entry, 'inFlight');
+    // Without permits and without `fair`, a request in flight has no effect on other requests.
+    if (entry.hasPermits || entry.client !== undefined) this.#addToFlow(entry, 'inFlight');
     this.remove(entry);
   }
 
   /** Records that a request in flight is allowed, which moves its flow behind the others. */
   admit(entry: Entry): void {
+    if (entry.client === undefined) return;
+
     const flow = this.#flowOf.inFlight.get(entry);
     assert(flow !== undefined, 'only a request in flight can be admitted');
-    if (entry.client === undefined) return;
 
     const flows = this.#flowsOf(entry);
     if (this.size === 0) this.#time.catchUp();

@@ -25,7 +25,7 @@ export class LimitQueues {
     this.#deps = deps;
   }
 
-  /** Whether no request is queued, is being evaluated, or holds permits or reserved units. */
+  /** Whether the scheduler is idle, and no request has a queue or reserved units. */
   get isIdle(): boolean {
     return this.scheduler.isIdle && this.#queues.size === 0 && this.#reserved.size === 0;
   }

@@ -154,6 +154,12 @@ describe('a request in flight', () => {
     assert.ok(desk.scheduler.isIdle);
   });
 
+  it('needs no flow if it has neither a permit nor a client', () => {
+    const desk = new Desk();
+    desk.admit(desk.entry(undefined, RATE));
+    assert.ok(desk.scheduler.isIdle);
+  });
+
   it('is contended only while another client is queued for its counter', () => {
     const desk = new Desk();
     const entry = desk.admit(desk.entry('a'));
