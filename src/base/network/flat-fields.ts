@@ -22,7 +22,10 @@ export function valueAt(fields: readonly string[], index: number): string {
 export function joinedValues(fields: readonly string[], lowerName: string): string {
   const values: string[] = [];
   for (let i = 0; i < fields.length; i += 2) {
-    if (nameAt(fields, i).toLowerCase() === lowerName) values.push(valueAt(fields, i));
+    const name = nameAt(fields, i);
+    if (name.length === lowerName.length && name.toLowerCase() === lowerName) {
+      values.push(valueAt(fields, i));
+    }
   }
   return values.join();
 }

@@ -1,4 +1,5 @@
 /** What a request has used, for invoices and the access log. */
+import { detached } from '../text/detached.ts';
 
 /** What a key has used. All numbers are whole and not negative. */
 export interface UsageCounts {
@@ -25,7 +26,6 @@ const MAX_MODEL_LENGTH = 200;
 
 /** Turns any text that a client has sent as its model into a name that can be stored and shown. */
 export function modelName(text: string): string {
-  // The copy replaces unpaired surrogates. A slice would also keep the whole text in memory.
-  const start = Buffer.from(text.slice(0, MAX_MODEL_LENGTH)).toString();
-  return start.replaceAll(/\p{Control}/gu, '\ufffd');
+  const start = text.slice(0, MAX_MODEL_LENGTH).toWellFormed();
+  return detached(start.replace(/\p{Control}/gu, '\ufffd'));
 }

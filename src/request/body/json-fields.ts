@@ -210,6 +210,16 @@ export class JsonFields {
     return found;
   }
 
+  /** Like {@link fieldsAt}, but returns the positions in `paths` at which the text has a field. */
+  positionsOf(paths: readonly string[]): number[] {
+    const indexes = this.#paths.indexesOf(paths);
+    const found: number[] = [];
+    for (let position = 0; position < indexes.length; position++) {
+      if (this.#places[indexes[position] as number] !== undefined) found.push(position);
+    }
+    return found;
+  }
+
   #placeOf(wanted: WantedField | undefined): Place | undefined {
     return wanted === undefined ? undefined : this.#places[wanted.index];
   }

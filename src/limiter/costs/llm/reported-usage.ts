@@ -24,33 +24,28 @@ const HEADER_FIELDS = USAGE_FORMS.filter(({ isInHeader }) => isInHeader).flatMap
   namesOf(form).map((name) => ({ form, name })),
 );
 
-/** The fields of a form in one of its parents, or at the top of the body. */
-interface Location {
+/** A count of a form, in one of the form's parents or at the top of the body. */
+interface CountField {
+  readonly form: UsageForm;
   readonly parent: string | undefined;
-  readonly fields: readonly { readonly name: string; readonly path: string }[];
+  readonly name: string;
+  readonly path: string;
 }
 
-/** Each form that is in the body, with the places where it can be. */
-const BODY_FORMS = USAGE_FORMS.filter(({ isInHeader }) => !isInHeader).map((form) => {
-  const locations = (form.parents ?? [undefined]).map((parent): Location => {
-    const prefix = parent === undefined ? '' : `${parent}.`;
-    return { parent, fields: namesOf(form).map((name) => ({ name, path: prefix + name })) };
-  });
-  return { form, locations };
-});
-
-const COUNT_PATHS = [
-  ...new Set(
-    BODY_FORMS.flatMap(({ locations }) => locations)
-      .flatMap(({ fields }) => fields)
-      .map(({ path }) => path),
+const BODY_FORMS = USAGE_FORMS.filter(({ isInHeader }) => !isInHeader);
+const COUNT_FIELDS = BODY_FORMS.flatMap((form) =>
+  (form.parents ?? [undefined]).flatMap((parent) =>
+    namesOf(form).map((name): CountField => {
+      return { form, parent, name, path: parent === undefined ? name : `${parent}.${name}` };
+    }),
   ),
-];
+);
+const COUNT_PATHS = COUNT_FIELDS.map(({ path }) => path);
 
 /** The fields that {@link ReportedUsage} reads of a body. */
 export const USAGE_PATHS = [
   ...COUNT_PATHS,
-  ...BODY_FORMS.flatMap(({ form }) => [
+  ...BODY_FORMS.flatMap((form) => [
     ...(form.parents ?? []),
     ...(form.resultNumber === undefined ? [] : [form.resultNumber]),
     ...(form.inputCorrection === undefined ? [] : ['type']),
@@ -79,18 +74,13 @@ export class ReportedUsage {
 
   /** Reads the body or one of its events, and returns whether it has any number of tokens. */
   readObject(json: JsonFields): boolean {
+    const positions = json.positionsOf(COUNT_PATHS);
     // Most events of a stream have no counts.
-    if (json.fieldsAt(COUNT_PATHS).length === 0) return false;
+    if (positions.length === 0) return false;
 
-    let hasUsage = false;
-    for (const { form, locations } of BODY_FORMS) {
-      const reported = countsAt(json, locations);
-      if (reported === undefined) continue;
-
-      this.#merge(form, reported, json);
-      hasUsage = true;
-    }
-    return hasUsage;
+    const reported = countsAt(json, positions);
+    for (const [form, counts] of reported) this.#merge(form, counts, json);
+    return reported.size > 0;
   }
 
   /** Merges the counts of one event into those of the earlier events. */
@@ -158,22 +148,19 @@ export function tokensIn(usage: unknown, form: UsageForm): Tokens {
   return tokensOf(form, new Map(namesOf(form).map((name) => [name, countAt(usage, name)])));
 }
 
-/** Returns the counts that the provider has written at the locations, if there are any. */
-function countsAt(json: JsonFields, locations: readonly Location[]): Counts | undefined {
-  let counts: Counts | undefined;
-  for (const { parent, fields } of locations) {
-    if (parent !== undefined && (json.field(parent).names === 0 || isEchoed(json, parent)))
-      continue;
+/** Returns the counts that the provider has written in some {@link COUNT_FIELDS}, by their form. */
+function countsAt(json: JsonFields, positions: readonly number[]): Map<UsageForm, Counts> {
+  const reported = new Map<UsageForm, Counts>();
+  for (const position of positions) {
+    const { form, parent, name, path } = COUNT_FIELDS[position] as CountField;
+    const count = amountAt(json, path);
+    if (count === undefined || (parent !== undefined && isEchoed(json, parent))) continue;
 
-    for (const { name, path } of fields) {
-      const count = amountAt(json, path);
-      if (count === undefined) continue;
-
-      counts ??= new Map();
-      keepLargest(counts, name, count);
-    }
+    const counts: Counts = reported.get(form) ?? new Map();
+    keepLargest(counts, name, count);
+    reported.set(form, counts);
   }
-  return counts;
+  return reported;
 }
 
 function keepLargest(counts: Counts, name: string, count: number): void {
