@@ -166,7 +166,7 @@ function embeddingsRow(name: string, indent: number): Row {
 
 /** Returns a row that compares a call with the same call, or a GET, on a route without limits. */
 function callRow(
-  row: Pick<Row, 'name' | 'size' | 'target' | 'warmUpMs'>,
+  row: Pick<Row, 'name' | 'size' | 'warmUpMs'>,
   baseline: 'forwarded' | 'get',
   create: (random: Random, size: number) => Call,
 ): Row {
@@ -184,7 +184,7 @@ function callRow(
 
 /** An LLM call runs so much code that V8 keeps compiling for about 50,000 calls. */
 const SMALL_CALL = { size: 1, warmUpMs: 30_000 };
-const LLM_CALL = { ...SMALL_CALL, name: 'bodies/llm-call', target: { usual: 3 } };
+const LLM_CALL = { ...SMALL_CALL, name: 'bodies/llm-call' };
 /** This limit reads one field of each body of a call, but knows no endpoints, prices or holds. */
 const BY_TWO_FIELDS = {
   limit: { key: 'body:model', rate: RATE, cost: { response: 'body:usage.total_tokens' } },
