@@ -109,7 +109,7 @@ const OUTSIDE: Container = {
 };
 
 /**
- * Finds fields of a JSON object that arrives in pieces, in constant memory. Names match in any
+ * Finds fields of a JSON object that arrives in chunks, in constant memory. Names match in any
  * spelling that servers could accept. Of the syntax, it checks only what could change the result.
  */
 export class JsonFields {

@@ -42,8 +42,8 @@ const LITERAL_LIST = new ByteRuns([
 ]);
 
 /**
- * After a list of literals with this many bytes, a piece has only this many bytes. Another list
- * probably follows, and turning it into a string would take half as long as skipping it.
+ * After a list of literals of at least this size, the next piece is limited to this size. Another
+ * list probably follows, and turning it into a string would take half as long as skipping it.
  */
 const LONG_LIST_BYTES = 1_024;
 
@@ -138,7 +138,10 @@ export class JsonTokens {
     return undefined;
   }
 
-  /** If the current token is a comma in a list of literals, moves to the last comma of the list. */
+  /**
+   * If the current token is a comma in a list of literals, makes {@link next} continue after the
+   * last comma of the list. That comma can lie beyond the current piece.
+   */
   skipLiterals(): void {
     if (this.#start === 0 || KINDS[this.#text.charCodeAt(this.#start - 1)] !== 'literal') return;
 
@@ -211,7 +214,7 @@ function isEscaped(text: string, position: number): boolean {
   return (position - first) % 2 === 1;
 }
 
-/** Returns the position after a literal, or `undefined` if the next chunk can continue it. */
+/** Returns the position after a literal, or `undefined` if the next piece can continue it. */
 function endOfLiteral(text: string, start: number): number | undefined {
   for (let at = start + 1; at < text.length; at++) {
     if (KINDS[text.charCodeAt(at)] !== 'literal') return at;
