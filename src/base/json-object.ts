@@ -1,4 +1,4 @@
-/** Tells objects from the other values that `JSON.parse` or a caller can provide. */
+/** Distinguishes objects from the other values that `JSON.parse` or a caller can provide. */
 
 /** An object whose members have yet to be validated. */
 export type JsonObject = Readonly<Record<string, unknown>>;

@@ -285,7 +285,7 @@ test('lists only the fields that the current event has, in the order of the path
   assert.deepEqual(listed, [[2, 1], [null], []]);
 });
 
-test('creates no string for a name that repeats, and parses no value that nobody asks for', (t) => {
+test('creates no string for a name that repeats, and parses no value that is not read', (t) => {
   const fields = new JsonFields(new JsonPaths(['delta.text']), () => {});
   const event = (): void => fields.write(Buffer.from('{"id":"a","delta":{"text":"one\\ntwo"}}'));
   event();
