@@ -74,7 +74,7 @@ export async function checkImport(
 
   const values = new Map<string, Customer>();
   const clients = new Map<Entry, string>();
-  const labels = new LabelIndex();
+  const labels = new LabelIndex(values);
   const teams = new Set<string>();
   let growth = 0;
   await checkEach((entry) => {

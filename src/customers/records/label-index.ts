@@ -1,4 +1,5 @@
 /** Finds the customers that have a label, without a search of all customers. */
+import { hash } from '../../base/hash.ts';
 import type { Customer } from './record.ts';
 
 /** Returns a label without what people ignore: its case, and the white space around it. */
@@ -16,14 +17,23 @@ export function isSameLabel(a: string, b: string): boolean {
  * removed.
  */
 export class LabelIndex {
-  /** Most labels have one client, for which a set would take several times the memory. */
-  readonly #clients = new Map<string, string | Set<string>>();
+  /**
+   * By the hash of a label, because a copy of each label would double the memory. Most labels have
+   * one client, for which a set would take several times the memory.
+   */
+  readonly #clients = new Map<number, string | Set<string>>();
+  readonly #customers: ReadonlyMap<string, Customer>;
+
+  /** @param customers has the record of each client in the index */
+  constructor(customers: ReadonlyMap<string, Customer>) {
+    this.#customers = customers;
+  }
 
   /** Adds a customer, if it has a label. A stored label is not validated, and can have any type. */
   add(client: string, { label }: Customer): void {
     if (typeof label !== 'string') return;
 
-    const key = comparableLabel(label);
+    const key = hashOf(comparableLabel(label));
     const others = this.#clients.get(key);
     if (others instanceof Set) others.add(client);
     else this.#clients.set(key, others === undefined ? client : new Set([others, client]));
@@ -33,7 +43,7 @@ export class LabelIndex {
   remove(client: string, { label }: Customer): void {
     if (typeof label !== 'string') return;
 
-    const key = comparableLabel(label);
+    const key = hashOf(comparableLabel(label));
     const clients = this.#clients.get(key);
     if (clients instanceof Set && clients.size > 1) clients.delete(client);
     else this.#clients.delete(key);
@@ -41,7 +51,17 @@ export class LabelIndex {
 
   /** Returns the IDs of the customers that have this label, ignoring case. */
   clientsWith(label: string): string[] {
-    const clients = this.#clients.get(comparableLabel(label)) ?? [];
-    return typeof clients === 'string' ? [clients] : [...clients];
+    const wanted = comparableLabel(label);
+    const known = this.#clients.get(hashOf(wanted)) ?? [];
+    const candidates = typeof known === 'string' ? [known] : [...known];
+    return candidates.filter((client) => {
+      const own = this.#customers.get(client)?.label;
+      return own === label || (own !== undefined && comparableLabel(own) === wanted);
+    });
   }
+}
+
+/** Returns a signed hash of 31 bits, which V8 stores without an object. */
+function hashOf(label: string): number {
+  return hash(label, 0) >> 1;
 }

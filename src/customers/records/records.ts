@@ -86,8 +86,8 @@ export class Records {
   /** The ID of each rotated key, by the ID of the key that has replaced it. */
   readonly #predecessors = new Map<string, string>();
   /** Building the indexes of teams and labels on first use would block the event loop. */
-  readonly #teams = new TeamIndex();
-  readonly #labels = new LabelIndex();
+  readonly #teams = new TeamIndex(this.#clients.customer);
+  readonly #labels = new LabelIndex(this.#clients.customer);
   /** Only the admin API and the status need these indexes, so each is built on its first use. */
   #plans: PlanIndex | undefined;
   /** Counts the customers without a plan of their own, by their team. */

@@ -9,15 +9,16 @@ type Members = Map<string | undefined, Set<string>>;
 /** Teams up to this size are lists, because a map and a set take 400 bytes for each team. */
 const MAX_LISTED_MEMBERS = 8;
 
-/** A customer in a small team. */
-interface Member {
-  readonly client: string;
-  readonly plan: string | undefined;
-}
-
 /** Groups customers by team and plan. An expired customer stays until its record is removed. */
 export class TeamIndex {
-  readonly #teams = new Map<string, Members | Member[]>();
+  /** A team with one member has only its ID, which takes a third of the memory of a list. */
+  readonly #teams = new Map<string, Members | readonly string[] | string>();
+  readonly #customers: ReadonlyMap<string, Customer>;
+
+  /** @param customers has the record of each client in the index, from before it is added */
+  constructor(customers: ReadonlyMap<string, Customer>) {
+    this.#customers = customers;
+  }
 
   /** Adds a customer, if it has a team. A stored team is not validated, and can have any type. */
   add(client: string, { team, plan }: Customer): void {
@@ -25,31 +26,34 @@ export class TeamIndex {
 
     const key = teamKey(team);
     const known = this.#teams.get(key) ?? [];
-    if (known instanceof Map) {
-      addMember(known, { client, plan });
-      return;
-    }
+    if (known instanceof Map) addMember(known, client, plan);
+    else this.#setMembers(key, listOf(known).concat(client));
+  }
 
-    const listed = known.concat({ client, plan });
-    this.#teams.set(key, listed.length > MAX_LISTED_MEMBERS ? byPlan(listed) : listed);
+  #setMembers(key: string, clients: readonly string[]): void {
+    const [first] = clients;
+    if (first === undefined) this.#teams.delete(key);
+    else if (clients.length === 1) this.#teams.set(key, first);
+    else if (clients.length <= MAX_LISTED_MEMBERS) this.#teams.set(key, clients);
+    else this.#teams.set(key, this.#byPlan(clients));
   }
 
   /** Removes a customer that was added with this record. */
   remove(client: string, { team, plan }: Customer): void {
     if (typeof team !== 'string') return;
 
-    const members = this.#teams.get(teamKey(team));
-    if (Array.isArray(members)) {
-      const others = members.filter((member) => member.client !== client);
-      if (others.length === 0) this.#teams.delete(teamKey(team));
-      else this.#teams.set(teamKey(team), others);
+    const key = teamKey(team);
+    const members = this.#teams.get(key) ?? [];
+    if (!(members instanceof Map)) {
+      const others = listOf(members).filter((member) => member !== client);
+      this.#setMembers(key, others);
       return;
     }
 
-    const clients = members?.get(plan);
+    const clients = members.get(plan);
     clients?.delete(client);
-    if (clients?.size === 0) members?.delete(plan);
-    if (members?.size === 0) this.#teams.delete(teamKey(team));
+    if (clients?.size === 0) members.delete(plan);
+    if (members.size === 0) this.#teams.delete(key);
   }
 
   /** Returns the teams that have members, as keys write them. */
@@ -90,17 +94,22 @@ export class TeamIndex {
 
   #membersAt(key: string): Members | undefined {
     const members = this.#teams.get(key);
-    return Array.isArray(members) ? byPlan(members) : members;
+    if (members === undefined || members instanceof Map) return members;
+    return this.#byPlan(listOf(members));
+  }
+
+  #byPlan(clients: readonly string[]): Members {
+    const members: Members = new Map();
+    for (const client of clients) addMember(members, client, this.#customers.get(client)?.plan);
+    return members;
   }
 }
 
-function byPlan(listed: readonly Member[]): Members {
-  const members: Members = new Map();
-  for (const member of listed) addMember(members, member);
-  return members;
+function listOf(clients: readonly string[] | string): readonly string[] {
+  return typeof clients === 'string' ? [clients] : clients;
 }
 
-function addMember(members: Members, { client, plan }: Member): void {
+function addMember(members: Members, client: string, plan: string | undefined): void {
   const clients = members.get(plan) ?? new Set();
   members.set(plan, clients.add(client));
 }

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
+import { hash } from '../../../src/base/hash.ts';
 import { LabelIndex } from '../../../src/customers/records/label-index.ts';
 import type { Customer } from '../../../src/customers/records/record.ts';
 import { Records } from '../../../src/customers/records/records.ts';
@@ -10,7 +11,7 @@ import { TeamIndex } from '../../../src/customers/records/team-index.ts';
 
 it('a team of any size has the members and plans that were added and not removed', () => {
   for (let size = 2; size <= 12; size++) {
-    const index = new TeamIndex();
+    const index = new TeamIndex(new Map([['owner', { team: 'acme', plan: 'pro' }]]));
     const heirs = Array.from({ length: size - 1 }, (_, i) => `heir-${i}`);
     index.add('owner', { team: 'acme', plan: 'pro' });
     for (const client of heirs) index.add(client, { team: 'acme' });
@@ -65,4 +66,19 @@ it('a customer whose stored team is not a string inherits no plan', async () => 
   for (const team of [null, 42, {}]) {
     assert.equal(records.withTeamPlan({ team } as Customer).plan, undefined);
   }
+});
+
+it('labels whose hashes collide find only their own customers', async () => {
+  const [first, second] = ['costarring', 'liquid'];
+  assert.equal(hash(first, 0), hash(second, 0));
+  const records = new Records(systemClock);
+  await records.put([
+    { kind: 'customer', client: 'a', value: { label: first } },
+    { kind: 'customer', client: 'b', value: { label: second } },
+  ]);
+  assert.deepEqual(records.customersWithLabel(second.toUpperCase()), ['b']);
+
+  await records.put([{ kind: 'customer', client: 'b', value: {} }]);
+  assert.deepEqual(records.customersWithLabel(first), ['a']);
+  assert.deepEqual(records.customersWithLabel(second), []);
 });
