@@ -11,10 +11,11 @@ import { TeamIndex } from '../../../src/customers/records/team-index.ts';
 
 it('a team of any size has the members and plans that were added and not removed', () => {
   for (let size = 2; size <= 12; size++) {
-    const index = new TeamIndex(new Map([['owner', { team: 'acme', plan: 'pro' }]]));
     const heirs = Array.from({ length: size - 1 }, (_, i) => `heir-${i}`);
-    index.add('owner', { team: 'acme', plan: 'pro' });
-    for (const client of heirs) index.add(client, { team: 'acme' });
+    const customers = new Map<string, Customer>([['owner', { team: 'acme', plan: 'pro' }]]);
+    for (const client of heirs) customers.set(client, { team: 'acme' });
+    const index = new TeamIndex(customers);
+    for (const [client, customer] of customers) index.add(client, customer);
     assert.deepEqual([...index.membersOf('acme')], ['owner', ...heirs]);
     assert.deepEqual([...index.membersWithoutPlan('acme')], heirs);
     assert.deepEqual(
