@@ -18,8 +18,8 @@ export function isSameLabel(a: string, b: string): boolean {
  */
 export class LabelIndex {
   /**
-   * By the hash of a label, because a copy of each label would double the memory. Most labels have
-   * one client, for which a set would take several times the memory.
+   * The clients by the hash of their label, which saves a copy of each label. Most labels have one
+   * client, for which a set would take several times the memory.
    */
   readonly #clients = new Map<number, string | Set<string>>();
   readonly #customers: ReadonlyMap<string, Customer>;
@@ -61,7 +61,7 @@ export class LabelIndex {
   }
 }
 
-/** Returns a signed hash of 31 bits, which V8 stores without an object. */
+/** Returns a hash of 31 bits, because V8 needs no heap object for such a small integer. */
 function hashOf(label: string): number {
   return hash(label, 0) >> 1;
 }

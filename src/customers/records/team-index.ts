@@ -11,11 +11,11 @@ const MAX_LISTED_MEMBERS = 8;
 
 /** Groups customers by team and plan. An expired customer stays until its record is removed. */
 export class TeamIndex {
-  /** A team with one member has only its ID, which takes a third of the memory of a list. */
+  /** A team with one member is stored as that member's ID, which saves the memory of a list. */
   readonly #teams = new Map<string, Members | readonly string[] | string>();
   readonly #customers: ReadonlyMap<string, Customer>;
 
-  /** @param customers has the record of each client in the index, from before it is added */
+  /** @param customers must have a client's record before {@link add} is called for the client */
   constructor(customers: ReadonlyMap<string, Customer>) {
     this.#customers = customers;
   }
