@@ -23,6 +23,7 @@ import { listenerTlsSettings } from '../../src/config/schema/tls.ts';
 import type { Customer } from '../../src/customers/records/record.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { RedisRecordStore } from '../../src/customers/records/redis-record-store.ts';
+import { LimitTree } from '../../src/extensions/envoy/config/limit-tree.ts';
 import {
   HELLO,
   numberedFrame,
@@ -57,6 +58,7 @@ import { limitSet } from '../support/stand-ins/limit-set.ts';
 import { respondWith, startRawUpstream } from '../support/stand-ins/raw-upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
+import { descriptorsOfClients } from './many-descriptors.ts';
 
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
 
@@ -181,6 +183,16 @@ test('100,000 customers need at most 50 MB', () => {
   }
   const used = (usedMemory().heapUsed - before) / 1e6;
   assert.ok(records.size === 100_000 && used < 50, `${used} MB`);
+});
+
+test('the tree of 10,000 descriptors needs at most 2 MB', () => {
+  const descriptors = descriptorsOfClients(10_000);
+  const before = usedMemory().heapUsed;
+  const tree = new LimitTree([{ domain: 'd', descriptors }], true);
+  const used = (usedMemory().heapUsed - before) / 1e6;
+
+  assert.ok(used < 2, `${used} MB`);
+  assert.equal(tree.find('d', [{ key: 'client', value: 'c7' }], undefined)?.limit.units, 7);
 });
 
 test('records from Redis do not keep the reply from which their ID was cut', async () => {

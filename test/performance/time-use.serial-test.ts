@@ -9,8 +9,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import { compileGlob } from '../../src/base/text/patterns.ts';
-import type { DescriptorConfig } from '../../src/extensions/envoy/config/limit-tree.ts';
-import { LimitTree, UNITS } from '../../src/extensions/envoy/config/limit-tree.ts';
+import { LimitTree } from '../../src/extensions/envoy/config/limit-tree.ts';
 import { HpackDecoder } from '../../src/http/http2/hpack.ts';
 import {
   cookieValue,
@@ -24,6 +23,7 @@ import { parseTarget } from '../../src/request/request-target.ts';
 import { Metrics } from '../../src/telemetry/metrics/metrics.ts';
 import { scrapeText } from '../support/instances/metrics.ts';
 import { among, TICK } from '../support/peers/many-peers.ts';
+import { descriptorsOfClients } from './many-descriptors.ts';
 
 /** Returns the least CPU time of three runs. One run may include compilation or a full GC. */
 function leastCpuMs(run: () => void): number {
@@ -58,27 +58,7 @@ test('a glob takes linear time, even for a pattern designed to backtrack', () =>
 });
 
 test('10,000 descriptors do not block the event loop', () => {
-  const descriptors = Array.from(
-    { length: 10_000 },
-    (_, i): DescriptorConfig => ({
-      key: 'client',
-      value: `c${i}`,
-      limit: {
-        units: i,
-        unit: UNITS.indexOf('HOUR'),
-        multiplier: 1,
-        isUnlimited: false,
-        name: '',
-        replaces: [],
-      },
-      descriptors: [],
-      shadow: false,
-      quota: false,
-      detailedMetric: false,
-      valueToMetric: false,
-      shareThreshold: false,
-    }),
-  );
+  const descriptors = descriptorsOfClients(10_000);
   const cpuMs = leastCpuMs(() => new LimitTree([{ domain: 'd', descriptors }], true));
   assert.ok(cpuMs < 50, `${cpuMs} ms`);
 });

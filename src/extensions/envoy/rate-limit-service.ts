@@ -63,7 +63,7 @@ export class RateLimitService {
   readonly endpoints: ReadonlyMap<string, HttpEndpoint> = new Map<string, HttpEndpoint>([
     [JSON_PATH, (_, body) => this.#answerJson(body)],
     ['/healthcheck', () => (this.#isHealthy ? plain(200, 'OK') : plain(500, ''))],
-    ['/rlconfig', () => plain(200, this.#tree?.text ?? '')],
+    ['/rlconfig', () => plain(200, this.#tree?.list() ?? '')],
   ]);
   readonly errorHandlers: ErrorHandlers = {
     answerUnread: (path, reason) => this.#answerUnread(path, reason),

@@ -7,7 +7,7 @@ import assert from 'node:assert/strict';
 import { SluiceError } from '../../../base/errors.ts';
 import { GlobIndex } from '../../../base/text/glob-index.ts';
 import { cutIfLong, hashIfLong } from '../../../base/text/long-text.ts';
-import { compileGlob } from '../../../base/text/patterns.ts';
+import { compileGlobPieces } from '../../../base/text/patterns.ts';
 
 /** The limits of one file, or of one resource of an xDS server. */
 export interface DomainConfig {
@@ -75,8 +75,7 @@ const LABELED_ENTRIES = 2;
 
 /** Finds the limits of descriptors, like envoyproxy/ratelimit. */
 export class LimitTree {
-  /** The limits, one in each line. */
-  text = '';
+  readonly #configs: DomainConfig[] = [];
   readonly #domains = new Map<string, Level>();
 
   /**
@@ -94,43 +93,22 @@ export class LimitTree {
    *
    * @throws SluiceError if a limit is invalid, or the domain exists and `merge` is false
    */
-  add({ domain, descriptors }: DomainConfig, merge: boolean): void {
+  add(config: DomainConfig, merge: boolean): void {
+    const { domain, descriptors } = config;
     if (domain === '') throw new SluiceError('SLUICE_CONFIG_INVALID', 'domain is missing');
     if (this.#domains.has(domain) && !merge) {
       throw new SluiceError('SLUICE_CONFIG_INVALID', `duplicate domain ${domain}`);
     }
 
-    const level = this.#domains.get(domain) ?? {
-      config: undefined,
-      children: new Map(),
-      patterns: new GlobIndex(),
-    };
-    this.#domains.set(domain, level);
-    this.#addTo(level, descriptors, domain);
+    const root = this.#domains.get(domain) ?? emptyLevel(undefined);
+    this.#domains.set(domain, root);
+    addChildren(root, descriptors, domain);
+    this.#configs.push(config);
   }
 
-  #addTo(
-    { children, patterns }: Level,
-    configs: readonly DescriptorConfig[],
-    parent: string,
-  ): void {
-    for (const config of configs) {
-      const { value, limit, shadow, quota, descriptors } = config;
-      const name = nameOf(config);
-      const path = `${parent}.${name}`;
-      const error = children.has(name) ? 'this descriptor exists twice' : errorOf(config);
-      if (error !== undefined) throw new SluiceError('SLUICE_CONFIG_INVALID', `${path}: ${error}`);
-
-      const level: Level = { config, children: new Map(), patterns: new GlobIndex() };
-      children.set(name, level);
-      if (value.includes('*')) patterns.add(name.split('*'), { matches: compileGlob(name), level });
-
-      if (limit !== undefined) {
-        const numbers = `unit=${UNITS[limit.unit]} requests_per_unit=${limit.units}`;
-        this.text += `${path}: ${numbers}, shadow_mode: ${shadow}, quota_mode: ${quota}\n`;
-      }
-      this.#addTo(level, descriptors, path);
-    }
+  /** Returns the limits, one in each line, in the order in which they were added. */
+  list(): string {
+    return this.#configs.map(({ domain, descriptors }) => linesOf(descriptors, domain)).join('');
   }
 
   /**
@@ -202,14 +180,49 @@ function metricPathsOf(steps: readonly Step[], isDetailed: boolean): readonly [s
 
 type DescriptorEntry = Pick<DescriptorConfig, 'key' | 'value'>;
 
-/** A node of the tree. The root of a domain has no `config`. */
+/**
+ * A node of the tree. The root of a domain has no `config`. Most nodes have neither children nor
+ * patterns, and empty collections would take about 1 kB for each of them.
+ */
 interface Level {
   readonly config: DescriptorConfig | undefined;
-  readonly children: Map<string, Level>;
-  readonly patterns: GlobIndex<{
-    readonly matches: (name: string) => boolean;
-    readonly level: Level;
-  }>;
+  children: Map<string, Level> | undefined;
+  /** The children whose value has a `*`. */
+  patterns: GlobIndex<Pattern> | undefined;
+}
+
+interface Pattern {
+  readonly matches: (name: string) => boolean;
+  readonly level: Level;
+}
+
+function emptyLevel(config: DescriptorConfig | undefined): Level {
+  return { config, children: undefined, patterns: undefined };
+}
+
+/**
+ * Adds descriptors to a node, and their own descriptors below them.
+ *
+ * @param path names the node in errors
+ * @throws SluiceError if a descriptor is invalid
+ */
+function addChildren(parent: Level, configs: readonly DescriptorConfig[], path: string): void {
+  for (const config of configs) {
+    const name = nameOf(config);
+    const ownPath = `${path}.${name}`;
+    parent.children ??= new Map();
+    const error = parent.children.has(name) ? 'this descriptor exists twice' : errorOf(config);
+    if (error !== undefined) throw new SluiceError('SLUICE_CONFIG_INVALID', `${ownPath}: ${error}`);
+
+    const level = emptyLevel(config);
+    parent.children.set(name, level);
+    if (config.value.includes('*')) {
+      const pieces = name.split('*');
+      parent.patterns ??= new GlobIndex();
+      parent.patterns.add(pieces, { matches: compileGlobPieces(pieces), level });
+    }
+    addChildren(level, config.descriptors, ownPath);
+  }
 }
 
 /** Tries the value, then the patterns in the order of the file, then the key alone. */
@@ -219,10 +232,25 @@ function childFor(
 ): Level | undefined {
   const name = `${key}_${value}`;
   return (
-    children.get(name) ??
-    patterns.find(name, ({ matches }) => matches(name))?.level ??
-    children.get(key)
+    children?.get(name) ??
+    patterns?.find(name, ({ matches }) => matches(name))?.level ??
+    children?.get(key)
   );
+}
+
+/** Returns a line for each limit in these descriptors and below them. */
+function linesOf(configs: readonly DescriptorConfig[], path: string): string {
+  let lines = '';
+  for (const config of configs) {
+    const { limit, shadow, quota, descriptors } = config;
+    const ownPath = `${path}.${nameOf(config)}`;
+    if (limit !== undefined) {
+      const numbers = `unit=${UNITS[limit.unit]} requests_per_unit=${limit.units}`;
+      lines += `${ownPath}: ${numbers}, shadow_mode: ${shadow}, quota_mode: ${quota}\n`;
+    }
+    lines += linesOf(descriptors, ownPath);
+  }
+  return lines;
 }
 
 function nameOf({ key, value }: DescriptorEntry): string {

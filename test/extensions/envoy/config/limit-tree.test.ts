@@ -172,7 +172,7 @@ descriptors:
     rate_limit: { unlimited: true }
     descriptors: [{ key: inner, value: 'w*', shadow_mode: true, ${hourly(3)} }]`);
   assert.equal(
-    tree.text,
+    tree.list(),
     `d.outer_v: unit=UNKNOWN requests_per_unit=0, shadow_mode: false, quota_mode: false
 d.outer_v.inner_w*: unit=HOUR requests_per_unit=3, shadow_mode: true, quota_mode: false
 `,

@@ -132,7 +132,7 @@ ${i % 2 === 0 ? '---' : ''}`;
     writeFileSync(join(folder, 'a.yaml'), text);
     let actual: readonly string[] | string;
     try {
-      actual = new LimitTree(readDomainFiles(folder, false), false).text.split('\n').sort();
+      actual = new LimitTree(readDomainFiles(folder, false), false).list().split('\n').sort();
     } catch (error) {
       actual = String(error);
     }
