@@ -5,7 +5,7 @@ import { checkCredential, isAuthorization } from '../request/credential-sources.
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
 import type { ClientReader } from './client-id.ts';
-import { blockId, clientId, clientReader, networksAround, parseClient } from './client-id.ts';
+import { blockId, clientId, clientReader, parseClient } from './client-id.ts';
 import type { JwtResult, JwtVerifier } from './jwt-verifier.ts';
 import type { ListedClient, ListedKinds, ListReaders } from './list-readers.ts';
 import { listReadersOf } from './list-readers.ts';
@@ -169,9 +169,10 @@ export class Callers {
    * How to find the clients that are blocked or exempt now, in the configuration or by a record.
    */
   get #readers(): ListReaders {
-    const examples = this.#deps.listedKinds.examples();
+    const { listedKinds } = this.#deps;
+    const examples = listedKinds.examples();
     if (this.#cached?.examples !== examples) {
-      const readers = listReadersOf([...this.#listed, ...examples], this.#teams);
+      const readers = listReadersOf(this.#listed, listedKinds, this.#teams);
       this.#cached = { examples, readers };
     }
     return this.#cached.readers;
@@ -235,7 +236,7 @@ export class Callers {
     if (this.#refusalOfClient(client) !== undefined || this.isInBlockedTeam(client)) return true;
     if (!client.startsWith('ip=')) return false;
 
-    const networks = networksAround(client.slice('ip='.length), this.#readers.blockedLengths);
+    const networks = this.#readers.blockedNetworks(client.slice('ip='.length));
     return networks.some((network) => this.#blockOf(network) !== undefined);
   }
 
@@ -244,10 +245,10 @@ export class Callers {
    * request. Files of addresses are not searched.
    */
   blockOfAddress(ip: string): CallerRefusal | undefined {
-    const { blocked, blockedLengths } = this.#readers;
+    const { blocked, blockedNetworks } = this.#readers;
     if (blocked.length === 0) return undefined;
 
-    const clients = [`ip=${ip}`, ...networksAround(ip, blockedLengths)];
+    const clients = [`ip=${ip}`, ...blockedNetworks(ip)];
     return clients.map((client) => this.#blockOf(client)).reduce(longerOf);
   }
 

@@ -4,15 +4,15 @@
  * Requests are only searched for what some blocked or exempt client is known by. A search costs
  * time and rejects ambiguous credentials, so it ends when the last such client leaves its list.
  */
+import { NetworkFilter } from '../base/network/network-filter.ts';
 import type { ClientReader } from './client-id.ts';
-import { isPatternId, kindOfClient, patternReader, readerLike } from './client-id.ts';
+import { isPatternId, kindOfClient, NETWORK_KIND, patternReader, readerLike } from './client-id.ts';
+import type { NetworkSearch } from './network-search.ts';
+import { networkOfId, networkSearchOf } from './network-search.ts';
 import type { ClientRecordId, RecordId } from './records/record.ts';
 import type { Records } from './records/records.ts';
 import type { TeamSearch } from './team-blocks.ts';
 import { TEAM_KIND } from './team-blocks.ts';
-
-/** Matches the kind of a network, such as `ip/24`. */
-const NETWORK_KIND = /^ip\/(\d+)$/;
 
 /** A client that is blocked or exempt, or whose key has been rotated. */
 export type ListedClient = ClientRecordId<'block' | 'rotation' | 'exemption'>;
@@ -21,8 +21,7 @@ export type ListedClient = ClientRecordId<'block' | 'rotation' | 'exemption'>;
 export interface ListReaders {
   readonly blocked: readonly ClientReader[];
   readonly exempt: readonly ClientReader[];
-  /** The prefix lengths of the blocked networks. */
-  readonly blockedLengths: readonly number[];
+  readonly blockedNetworks: NetworkSearch;
   /** Whether some client is known by a claim of its token. */
   readonly needsToken: boolean;
   /** Whether some client is blocked by a claim of its token. */
@@ -31,13 +30,30 @@ export interface ListReaders {
   readonly hasCredentials: boolean;
 }
 
-/** Creates one reader for each kind of client, such as `credential` or `ip/24`, in each list. */
-export function listReadersOf(listed: readonly ListedClient[], teams: TeamSearch): ListReaders {
+/**
+ * Creates one reader for each kind of client, such as `credential` or `ip`, in each list.
+ *
+ * @param configured the clients that the configuration blocks and exempts
+ * @param recorded the kinds of clients that records block and exempt
+ */
+export function listReadersOf(
+  configured: readonly ListedClient[],
+  recorded: ListedKinds,
+  teams: TeamSearch,
+): ListReaders {
+  const listed = [...configured, ...recorded.examples()];
+  const searchOf = (list: ListedClient['kind']): NetworkSearch => {
+    const ids = configured.filter(({ kind }) => kind === list).map(({ client }) => client);
+    return networkSearchOf(ids, recorded.networksOf(list));
+  };
+  const blockedNetworks = searchOf('block');
+
   // A rotated key is searched for wherever a blocked key is.
   const blocks = listed
     .filter(({ kind }) => kind !== 'exemption')
     .map(({ client }): ListedClient => ({ kind: 'block', client }));
-  const blocked = readersByKind(blocks.filter(({ client }) => !isPatternId(client)));
+  const exactBlocks = blocks.filter(({ client }) => !isPatternId(client));
+  const blocked = readersByKind(exactBlocks, blockedNetworks);
   const patterns = blocks.map(({ client }) => client).filter(isPatternId);
   if (patterns.length > 0) blocked.set('patterns', patternReader(patterns));
 
@@ -46,14 +62,15 @@ export function listReadersOf(listed: readonly ListedClient[], teams: TeamSearch
   if (blocksTeams) blocked.set(TEAM_KIND, teams.read);
   const blockedKinds = [...blocked.keys(), ...(blocksTeams ? teams.kinds : [])];
 
-  const exempt = readersByKind(listed.filter(({ kind }) => kind === 'exemption'));
+  const exemptions = listed.filter(({ kind }) => kind === 'exemption');
+  const exempt = readersByKind(exemptions, searchOf('exemption'));
   const kinds = [...blockedKinds, ...exempt.keys()];
   const isClaim = (kind: string): boolean => /^jwt[:@]/.test(kind);
 
   return {
     blocked: [...blocked.values()],
     exempt: Array.from(exempt, ([kind, read]) => exemptionReader(kind, read)),
-    blockedLengths: blockedKinds.flatMap((kind) => NETWORK_KIND.exec(kind)?.[1] ?? []).map(Number),
+    blockedNetworks,
     needsToken: kinds.some(isClaim),
     blocksTokens: blockedKinds.some(isClaim),
     hasCredentials: kinds.includes('credential'),
@@ -61,11 +78,17 @@ export function listReadersOf(listed: readonly ListedClient[], teams: TeamSearch
 }
 
 /** Creates a reader for each kind of client that occurs among the listed clients. */
-function readersByKind(listed: readonly ListedClient[]): Map<string, ClientReader> {
+function readersByKind(
+  listed: readonly ListedClient[],
+  networks: NetworkSearch,
+): Map<string, ClientReader> {
   const readers = new Map<string, ClientReader>();
   for (const example of listed) {
     const kind = kindOfClient(example.client);
-    if (!readers.has(kind)) readers.set(kind, readerLike(example));
+    if (readers.has(kind)) continue;
+
+    if (kind === NETWORK_KIND) readers.set(kind, ({ clientIp }) => networks(clientIp));
+    else readers.set(kind, readerLike(example));
   }
   return readers;
 }
@@ -93,13 +116,17 @@ function exemptionReader(kind: string, read: ClientReader): ClientReader {
 interface ClientsOfKind {
   readonly list: ListedClient['kind'];
   readonly clients: Set<string>;
+  /** If the clients are networks, this filter has each of them once. */
+  readonly networks: NetworkFilter | undefined;
 }
 
 /** Tracks the kinds of clients that records block or exempt. All configurations share it. */
 export class ListedKinds {
   readonly #records: Records;
-  /** The listed clients, by the name of their list and their kind, such as `block ip/24`. */
+  /** The listed clients, by the name of their list and their kind, such as `block jwt:sub`. */
   readonly #groups = new Map<string, ClientsOfKind>();
+  readonly #blockedNetworks = new NetworkFilter();
+  readonly #exemptNetworks = new NetworkFilter();
   #examples: readonly ListedClient[] = [];
   #hasNewKind = false;
 
@@ -126,17 +153,22 @@ export class ListedKinds {
     return examples;
   }
 
+  /** Returns the networks of a list. The filter stays up to date, but can have expired networks. */
+  networksOf(list: ListedClient['kind']): NetworkFilter {
+    return list === 'exemption' ? this.#exemptNetworks : this.#blockedNetworks;
+  }
+
   readonly #isValid = (id: RecordId): boolean => this.#records.read(id) !== undefined;
 
   /**
    * Returns the first client whose record is still valid. Removes the expired clients before it, so
    * that each expired client is examined only once.
    */
-  #firstValid({ list, clients }: ClientsOfKind): ListedClient | undefined {
-    for (const client of clients) {
-      const listed = { kind: list, client };
+  #firstValid(group: ClientsOfKind): ListedClient | undefined {
+    for (const client of group.clients) {
+      const listed = { kind: group.list, client };
       if (this.#isValid(listed)) return listed;
-      clients.delete(client);
+      removeFrom(group, client);
     }
     return undefined;
   }
@@ -145,15 +177,30 @@ export class ListedKinds {
   #update(id: RecordId): void {
     if (id.kind !== 'block' && id.kind !== 'rotation' && id.kind !== 'exemption') return;
 
-    const name = `${id.kind} ${kindOfClient(id.client)}`;
-    const group = this.#groups.get(name);
+    const kind = kindOfClient(id.client);
+    const name = `${id.kind} ${kind}`;
+    let group = this.#groups.get(name);
     if (!this.#isValid(id)) {
-      group?.clients.delete(id.client);
-    } else if (group === undefined) {
-      this.#groups.set(name, { list: id.kind, clients: new Set([id.client]) });
-      this.#hasNewKind = true;
-    } else {
-      group.clients.add(id.client);
+      if (group !== undefined) removeFrom(group, id.client);
+      return;
     }
+
+    if (group === undefined) {
+      const networks = kind === NETWORK_KIND ? this.networksOf(id.kind) : undefined;
+      group = { list: id.kind, clients: new Set(), networks };
+      this.#groups.set(name, group);
+      this.#hasNewKind = true;
+    }
+    addTo(group, id.client);
   }
+}
+
+function addTo({ clients, networks }: ClientsOfKind, client: string): void {
+  if (!clients.has(client)) networks?.add(networkOfId(client));
+  clients.add(client);
+}
+
+function removeFrom({ clients, networks }: ClientsOfKind, client: string): void {
+  if (clients.has(client)) networks?.remove(networkOfId(client));
+  clients.delete(client);
 }

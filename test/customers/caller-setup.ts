@@ -68,5 +68,5 @@ export function setup({ block = [], exempt = [], customers = [], tokens }: Setup
   };
   const status = async (parts: FactParts, needsToken = false): Promise<number | undefined> =>
     statusOf(await find(parts, needsToken));
-  return { clock, records, find, status };
+  return { clock, records, callers, find, status };
 }
