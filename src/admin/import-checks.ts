@@ -164,7 +164,7 @@ function refuseLabelAsKey({ key }: CustomerEntry, { records }: AdminDeps): void 
   if (key === undefined) return;
 
   const hint = 'check the order of the cells, or name the source if this really is a key';
-  if (records.customersWithLabelEvenIfExpired(key).length > 0) {
+  if (!records.customersWithLabelEvenIfExpired(key).next().done) {
     throw invalid('the key is the label of another customer', hint);
   }
   if (/\s/.test(key.trim().replace(SCHEME, ''))) {

@@ -7,7 +7,7 @@
  * a source, so that a key that happens to equal a label can always be written.
  * An expired customer keeps its label, because an operator who renews it makes the same mistake.
  */
-import type { KeySource } from '../config/config.ts';
+import type { ClientPattern, KeySource } from '../config/config.ts';
 import { formatSource, identifiesClient } from '../config/key-sources.ts';
 import { clientId, isReadFrom } from '../customers/client-id.ts';
 import type { LabelIndex } from '../customers/records/label-index.ts';
@@ -102,13 +102,11 @@ function refuseLabel(
 ): void {
   if (hasSource(name)) return;
 
-  const stored = records.customersWithLabelEvenIfExpired(name);
-  const labeled = [...stored, ...(imported?.clientsWith(name) ?? [])];
-  if (labeled.length === 0) return;
-
-  const client = clientId({ source, value: name });
-  const others = labeled.filter((each) => each !== client);
-  const other = labeledCustomer(others, records);
+  const labeled = [
+    records.customersWithLabelEvenIfExpired(name),
+    imported?.clientsWith(name) ?? [],
+  ];
+  const other = labeledCustomer(withoutClient({ source, value: name }, labeled), records);
   if (other === undefined) return;
 
   throw new ProblemError({
@@ -118,15 +116,33 @@ function refuseLabel(
   });
 }
 
+/** Iterates over the IDs in several lists, except for the ID of one client. */
+function* withoutClient(
+  client: ClientPattern,
+  lists: readonly Iterable<string>[],
+): Generator<string> {
+  // The lists of most names are empty, and the ID of a key costs a hash.
+  let ownId: string | undefined;
+  for (const list of lists) {
+    for (const id of list) {
+      ownId ??= clientId(client);
+      if (id !== ownId) yield id;
+    }
+  }
+}
+
 function hasSource(name: string): boolean {
   return name.includes('=');
 }
 
 /** Names one of the customers with a label. It is an expired customer only if all have expired. */
-function labeledCustomer(clients: readonly string[], records: Records): string | undefined {
+function labeledCustomer(clients: Iterable<string>, records: Records): string | undefined {
   const hasExpired = (client: string): boolean =>
     records.has({ kind: 'customer', client }) && records.ofClient('customer', client) === undefined;
-  const current = clients.find((client) => !hasExpired(client));
-  if (current !== undefined) return `the customer ${current}`;
-  return clients.length === 0 ? undefined : `the expired customer ${clients[0]}`;
+  let firstExpired: string | undefined;
+  for (const client of clients) {
+    if (!hasExpired(client)) return `the customer ${client}`;
+    firstExpired ??= client;
+  }
+  return firstExpired === undefined ? undefined : `the expired customer ${firstExpired}`;
 }

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
 import { validateConfig } from '../../src/config/load-config.ts';
+import type { Customer } from '../../src/customers/records/record.ts';
 import { Records } from '../../src/customers/records/records.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { problemOf, startAdminOnly } from '../support/instances/admin-server.ts';
@@ -115,6 +116,33 @@ describe('the label of a customer', () => {
     await instance.admin('PUT', '/v1/customers/second', { label: 'ACME' });
     const { detail } = problemOf(await instance.admin('PUT', '/v1/customers/ACME', {}));
     assert.ok(detail.includes(`the customer credential=${hashText('second')}`), detail);
+  });
+
+  it('costs as much to check and to search for with 4,000 customers as with 2,000', async (t) => {
+    const loaded = validateConfig(SHOP, '');
+    assert.ok('config' in loaded);
+    const lookupsWith = async (count: number): Promise<number> => {
+      const records = new Records(systemClock);
+      const customer: Customer = { label: 'Trial' };
+      for (let i = 0; i < count; i++) {
+        records.replica.merge([[`c:credential=${hashText(`k${i}`)}`, 1, customer]]);
+      }
+      await using admin = await startAdminOnly({ config: () => loaded.config, records });
+      const lookups = t.mock.method(records, 'ofClient');
+
+      for (const [method, path, value, expected] of [
+        ['PUT', '/v1/customers/new', { label: 'Trial' }, /has the same label/],
+        ['PUT', '/v1/customers/Trial', {}, /is the label of the customer/],
+        ['POST', '/v1/customers/search', { text: 'Trial' }, /"label":"Trial"/],
+      ] as const) {
+        const headers = { 'content-type': 'application/json' };
+        const reply = await admin.call({ method, path, headers, body: JSON.stringify(value) });
+        assert.match(reply.text(), expected);
+      }
+      return lookups.mock.callCount();
+    };
+
+    assert.equal(await lookupsWith(4_000), await lookupsWith(2_000));
   });
 
   it('is not taken for a key while the instance lacks its records', async () => {

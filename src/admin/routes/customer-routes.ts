@@ -177,10 +177,12 @@ function customersNamed(text: string, deps: AdminDeps): Static<typeof ListedCust
   const { records } = deps;
   // An IP address or an ID wins over a label, even if no customer has it.
   const isId = 'value' in parseClient(text);
-  const similar = isId ? [] : records.customersWithLabel(text);
+  const similar = isId ? [].values() : records.customersWithLabel(text);
   const labeled = similar
     .filter((client) => isSameLabel(records.ofClient('customer', client)?.label ?? '', text))
-    .filter((client) => !isReplaced(client, records));
+    .filter((client) => !isReplaced(client, records))
+    .take(PAGE_SIZE)
+    .toArray();
   const ids = new Set([...idsOf(text, deps.config()), ...labeled.sort()]);
   const clients = ids.values().flatMap((client) => {
     const value = records.ofClient('customer', client);

@@ -49,12 +49,15 @@ export class LabelIndex {
     else this.#clients.delete(key);
   }
 
-  /** Returns the IDs of the customers that have this label, ignoring case. */
-  clientsWith(label: string): string[] {
+  /**
+   * Iterates over the IDs of the customers that have this label, ignoring case. All customers can
+   * share a label such as `Trial`, so take only as many as you need, and do not wait in between.
+   */
+  clientsWith(label: string): IteratorObject<string> {
     const wanted = comparableLabel(label);
     const known = this.#clients.get(hashOf(wanted)) ?? [];
-    const candidates = typeof known === 'string' ? [known] : [...known];
-    return candidates.filter((client) => {
+    const candidates = typeof known === 'string' ? [known] : known;
+    return candidates.values().filter((client) => {
       const own = this.#customers.get(client)?.label;
       return own === label || (own !== undefined && comparableLabel(own) === wanted);
     });

@@ -461,14 +461,14 @@ export class Records {
     return all.filter(({ customers }) => customers > 0);
   }
 
-  /** Returns the IDs of the unexpired customers that have this label, ignoring case. */
-  customersWithLabel(label: string): string[] {
+  /** Iterates over the IDs of the unexpired customers that have this label, ignoring case. */
+  customersWithLabel(label: string): IteratorObject<string> {
     const clients = this.customersWithLabelEvenIfExpired(label);
     return clients.filter((client) => this.ofClient('customer', client) !== undefined);
   }
 
-  /** Returns the IDs of all customers that have this label, ignoring case. */
-  customersWithLabelEvenIfExpired(label: string): string[] {
+  /** Iterates over the IDs of all customers that have this label, ignoring case. */
+  customersWithLabelEvenIfExpired(label: string): IteratorObject<string> {
     return this.#labels.clientsWith(label);
   }
 

@@ -43,7 +43,7 @@ it('the first question about a team or a label visits no other customer', async 
   const add = t.mock.method(TeamIndex.prototype, 'add');
   const addLabel = t.mock.method(LabelIndex.prototype, 'add');
   assert.equal(records.hasTeamKeys('acme'), true);
-  assert.deepEqual(records.customersWithLabel('ada'), ['a']);
+  assert.deepEqual(records.customersWithLabel('ada').toArray(), ['a']);
   assert.deepEqual([add.mock.callCount(), addLabel.mock.callCount()], [0, 0]);
 });
 
@@ -55,7 +55,7 @@ it('a stored team or label that is not a string does not stop the loading of rec
     ]);
   }
   assert.deepEqual([...records.teamNames()], ['acme']);
-  assert.deepEqual(records.customersWithLabel('acme'), ['a']);
+  assert.deepEqual(records.customersWithLabel('acme').toArray(), ['a']);
 });
 
 it('a customer whose stored team is not a string inherits no plan', async () => {
@@ -77,9 +77,9 @@ it('labels whose hashes collide find only their own customers', async () => {
     { kind: 'customer', client: 'a', value: { label: first } },
     { kind: 'customer', client: 'b', value: { label: second } },
   ]);
-  assert.deepEqual(records.customersWithLabel(second.toUpperCase()), ['b']);
+  assert.deepEqual(records.customersWithLabel(second.toUpperCase()).toArray(), ['b']);
 
   await records.put([{ kind: 'customer', client: 'b', value: {} }]);
-  assert.deepEqual(records.customersWithLabel(first), ['a']);
-  assert.deepEqual(records.customersWithLabel(second), []);
+  assert.deepEqual(records.customersWithLabel(first).toArray(), ['a']);
+  assert.deepEqual(records.customersWithLabel(second).toArray(), []);
 });
