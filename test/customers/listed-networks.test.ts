@@ -4,6 +4,7 @@ import { it } from 'node:test';
 import fc from 'fast-check';
 import { BoundedCache } from '../../src/base/bounded-cache.ts';
 import { CidrSet, canonicalIp } from '../../src/base/network/ip-address.ts';
+import { NetworkFilter } from '../../src/base/network/network-filter.ts';
 import { clientId } from '../../src/customers/client-id.ts';
 import { randomRuns } from '../support/inputs/random-runs.ts';
 import { idOf, setup } from './caller-setup.ts';
@@ -27,6 +28,18 @@ it('a request costs as much with 50 prefix lengths as with one', async (t) => {
   // The first requests fill the caches that the whole process shares.
   await workWith(['240.0.0.0/24']);
   assert.deepEqual(await workWith([...ipv4, ...ipv6]), await workWith(['240.0.0.0/24']));
+});
+
+it('the networks of a returning client are remembered until a network changes', async (t) => {
+  const { records, status } = setup({ block: ['198.51.100.0/24'] });
+  assert.equal(await status({ ip: '192.0.2.1' }), undefined);
+
+  const searches = t.mock.method(NetworkFilter.prototype, 'lengthsAround');
+  assert.equal(await status({ ip: '192.0.2.1' }), undefined);
+  assert.equal(searches.mock.callCount(), 0);
+
+  await records.put([{ kind: 'block', client: 'ip=192.0.2.0/24', value: {} }]);
+  assert.equal(await status({ ip: '192.0.2.1' }), 403);
 });
 
 /** Few different parts make networks overlap, and put addresses next to their borders. */
@@ -100,12 +113,12 @@ it('a network can be blocked again after its block has expired', async () => {
   assert.equal(await status({ ip: '198.51.100.1' }), 403);
 });
 
-it('only the network of all IPv4 addresses has the callers through a Unix socket', async () => {
+it('only the network of all IPv4 addresses contains the callers through a Unix socket', async () => {
   assert.equal(await setup({ block: ['0.0.0.0/0'] }).status({ ip: 'unix' }), 403);
   assert.equal(await setup({ block: ['128.0.0.0/1', '::/0'] }).status({ ip: 'unix' }), undefined);
 });
 
-it('a malformed network in the store blocks nobody, and can be removed', async () => {
+it('a malformed network in the store blocks no client, and can be removed', async () => {
   const { records, status } = setup();
   const clients = ['ip=192.0.2.7/24', 'ip=192.0.2.0/x', 'ip=x:y/64', 'ip=/'];
   for (const value of [{}, null]) {

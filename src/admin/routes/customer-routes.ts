@@ -172,7 +172,10 @@ function addSearch(app: AdminApp, deps: AdminDeps): void {
   });
 }
 
-/** Returns up to one page of the customers that have exactly this label, ID or hash. */
+/**
+ * Returns up to one page of the customers that have exactly this label, ID or hash. If more of them
+ * share the label, the page has any of them, because sorting all would block the event loop.
+ */
 function customersNamed(text: string, deps: AdminDeps): Static<typeof ListedCustomer>[] {
   const { records } = deps;
   // An IP address or an ID wins over a label, even if no customer has it.

@@ -3,8 +3,8 @@
  * has dozens of lengths, and formatting the network of a client for each of them would cost more
  * than forwarding its request.
  *
- * The filter keeps only a hash of each network. It never misses a length, but it can report one too
- * many, so the caller must look up the networks of the lengths that remain.
+ * The filter keeps only a hash of each network. It never misses a length, but it can have false
+ * positives, so the caller must look up the networks of the lengths that remain.
  */
 import assert from 'node:assert/strict';
 import { mix } from '../hash.ts';
@@ -27,7 +27,7 @@ export class NetworkFilter {
     return this.#changes;
   }
 
-  /** Adds a network. A malformed string is no error, because stored networks are not validated. */
+  /** Adds a network. It accepts malformed strings, because stored networks are not validated. */
   add(network: string): void {
     this.#count(network, 1);
   }
@@ -66,7 +66,7 @@ export class NetworkFilter {
     this.#changes++;
   }
 
-  /** Callers through a Unix socket have no address. They count as IPv4, so `0.0.0.0/0` has them. */
+  /** Callers through a Unix socket count as IPv4, so that `0.0.0.0/0` contains them. */
   #countsOf(address: string): Counts {
     return address.includes(':') ? this.#ipv6 : this.#ipv4;
   }

@@ -51,7 +51,8 @@ export class LabelIndex {
 
   /**
    * Iterates over the IDs of the customers that have this label, ignoring case. All customers can
-   * share a label such as `Trial`, so take only as many as you need, and do not wait in between.
+   * share a label such as `Trial`, so take only as many as you need. The iterator follows later
+   * changes, so do not hold it across an `await`.
    */
   clientsWith(label: string): IteratorObject<string> {
     const wanted = comparableLabel(label);

@@ -461,13 +461,13 @@ export class Records {
     return all.filter(({ customers }) => customers > 0);
   }
 
-  /** Iterates over the IDs of the unexpired customers that have this label, ignoring case. */
+  /** Like {@link customersWithLabelEvenIfExpired}, but without the expired customers. */
   customersWithLabel(label: string): IteratorObject<string> {
     const clients = this.customersWithLabelEvenIfExpired(label);
     return clients.filter((client) => this.ofClient('customer', client) !== undefined);
   }
 
-  /** Iterates over the IDs of all customers that have this label, ignoring case. */
+  /** Iterates over the IDs of the customers with a label. See {@link LabelIndex.clientsWith}. */
   customersWithLabelEvenIfExpired(label: string): IteratorObject<string> {
     return this.#labels.clientsWith(label);
   }

@@ -77,6 +77,8 @@ const LABELED_ENTRIES = 2;
 export class LimitTree {
   readonly #configs: DomainConfig[] = [];
   readonly #domains = new Map<string, Level>();
+  /** The result of {@link list}. It is built on first use, because few operators ask for it. */
+  #listing: string | undefined;
 
   /**
    * Builds the tree, and validates the limits.
@@ -104,11 +106,13 @@ export class LimitTree {
     this.#domains.set(domain, root);
     addChildren(root, descriptors, domain);
     this.#configs.push(config);
+    this.#listing = undefined;
   }
 
   /** Returns the limits, one in each line, in the order in which they were added. */
   list(): string {
-    return this.#configs.map(({ domain, descriptors }) => linesOf(descriptors, domain)).join('');
+    this.#listing ??= this.#configs.map((each) => linesOf(each.descriptors, each.domain)).join('');
+    return this.#listing;
   }
 
   /**
