@@ -53,6 +53,20 @@ describe('sluice block', () => {
     assert.equal(await shop.statusOf('ada'), 200);
   });
 
+  it('lists 20 of many clients with one label, and says that there are more', async () => {
+    await using shop = await start();
+    const entries = Array.from({ length: 30 }, (_, i) => [`key-${i}`, { label: 'Trial' }]);
+    await shop.admin('PUT', '/v1/customers', { customers: Object.fromEntries(entries) });
+
+    for (const command of [['block'], ['customer', 'remove']]) {
+      const { code, stderr } = await shop.run(...command, 'Trial');
+      assert.equal(code, 1);
+      assert.match(stderr, /more than 20 (clients|customers) match/);
+      assert.equal(stderr.match(/credential=/g)?.length, 20);
+    }
+    assert.equal(await shop.statusOf('key-0'), 200);
+  });
+
   it('suggests the ID for the bare name of a team, with or without a record', async () => {
     await using shop = await start();
     await shop.admin('PUT', '/v1/customers/bob', { team: 'Müller Söhne' });
