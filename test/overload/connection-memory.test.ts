@@ -90,7 +90,8 @@ async function startSmallGateway(t: TestContext, proxyProtocol: boolean, capacit
   t.after(() => upstream.close());
   const { clock, skip } = manualMonotonicClock();
   let evictions = 0;
-  let ticks = 0;
+  /** The gateway has several periodic timers, and only one of them checks the memory. */
+  const timers = new Set<{ ticks: number }>();
   const { port, gateway } = await startProxyOnly(t, {
     servers: [upstream.url],
     telemetry: {
@@ -104,11 +105,20 @@ async function startSmallGateway(t: TestContext, proxyProtocol: boolean, capacit
     clock: {
       ...clock,
       // Frequent ticks make the gateway check its memory often.
-      every: (_ms, tick) =>
-        clock.every(5, () => {
-          ticks++;
+      every(_ms, tick) {
+        const counter = { ticks: 0 };
+        timers.add(counter);
+        const timer = clock.every(5, () => {
+          counter.ticks++;
           tick();
-        }),
+        });
+        return {
+          cancel() {
+            timers.delete(counter);
+            timer.cancel();
+          },
+        };
+      },
     },
   });
 
@@ -136,8 +146,8 @@ async function startSmallGateway(t: TestContext, proxyProtocol: boolean, capacit
   /** Advances the clock, and waits until the gateway has checked its memory. */
   const pass = async (ms: number): Promise<void> => {
     skip(ms);
-    const before = ticks;
-    await eventually('a check of the memory', () => ticks >= before + 2);
+    for (const timer of timers) timer.ticks = 0;
+    await eventually('a check of the memory', () => [...timers].every(({ ticks }) => ticks >= 2));
   };
   return { port, gateway, open, openIdle, fill, pass };
 }
