@@ -22,7 +22,7 @@ export class NetworkFilter {
   readonly #ipv6: Counts = new Map();
   #changes = 0;
 
-  /** The number of additions and removals so far. A result stays valid while it is the same. */
+  /** Counts additions and removals. A caller can cache results until this number changes. */
   get changes(): number {
     return this.#changes;
   }
