@@ -1,7 +1,7 @@
 # The image of the gateway: one bundle and Node on a base without shell or package manager.
 #
-#   docker build -t sluice:0.1.0 .
-#   docker run --rm --read-only -p 8080:8080 -v "$PWD/sluice.yaml:/etc/sluice/sluice.yaml:ro" sluice:0.1.0
+#   docker build -t sluice:0.3.0 .
+#   docker run --rm --read-only -p 8080:8080 -v "$PWD/sluice.yaml:/etc/sluice/sluice.yaml:ro" sluice:0.3.0
 #
 # Node is the newest release of version 24, with all security fixes. The base has only what it links to.
 ARG NODE_IMAGE=docker.io/library/node:24-trixie-slim

@@ -28,6 +28,6 @@ body:
     attributes:
       label: Version and environment
       description: The output of `sluice --version`, and how you run Sluice. If it matters, add the version of Redis or etcd.
-      placeholder: 0.1.0, Helm chart, Redis 7.2
+      placeholder: 0.3.0, Helm chart, Redis 7.2
     validations:
       required: true
