@@ -1,5 +1,6 @@
 /** Tests the chart and its guides with real pods. */
 import { parseArgs } from 'node:util';
+import manifest from '../../package.json' with { type: 'json' };
 import { DURATION_HINT, parseDuration } from '../../src/base/units.ts';
 import { CASES } from './cases.ts';
 import { diagnose } from './diagnose.ts';
@@ -13,13 +14,14 @@ import { Soak } from './soak/soak.ts';
 import { MIN_RATE } from './soak/traffic.ts';
 
 const DEFAULT_RATE = 200;
+const DEFAULT_IMAGE = `sluice:${manifest.version}`;
 
 const USAGE = `Usage: npx node tools/cluster-test/main.ts --context NAME [--image REPOSITORY:TAG]
          [--soak DURATION [--rate REQUESTS_PER_SECOND] [--one-worker]]
 
 Installs the chart into a new namespace of the cluster NAME, and deletes that namespace afterwards.
 The current context is never the default: "kubectl config get-contexts" lists the names.
-It needs kubectl, Helm 4, curl, the free local ports 8080 and 9088, and the image (sluice:0.1.0) in
+It needs kubectl, Helm 4, curl, the free local ports 8080 and 9088, and the image (${DEFAULT_IMAGE}) in
 the cluster. If the cluster has no default storage class, the test creates six PersistentVolumes,
 which are deleted with the namespace.
 
@@ -67,7 +69,7 @@ function prepare(): Setup {
       options: {
         help: { type: 'boolean', short: 'h' },
         context: { type: 'string' },
-        image: { type: 'string', default: 'sluice:0.1.0' },
+        image: { type: 'string', default: DEFAULT_IMAGE },
         soak: { type: 'string' },
         rate: { type: 'string' },
         'one-worker': { type: 'boolean', default: false },
