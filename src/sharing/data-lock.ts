@@ -9,14 +9,18 @@
  * Each contender has a socket of its own, so that none has to replace a socket that a crash has
  * left. A contender first listens, and then looks for others. Of two contenders, at least one
  * therefore sees the other, and withdraws.
+ *
+ * A new socket also refuses connections, between `bind` and `listen`. Another contender may then
+ * decide to remove it, and do so at any later time. The socket therefore gets a new name once it
+ * listens, and nobody removes that name while the process runs.
  */
 import { once } from 'node:events';
-import { open, readdir, rm } from 'node:fs/promises';
+import { open, readdir, rename, rm } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
 import { basename, dirname, join } from 'node:path';
 import type { Clock } from '../base/clock.ts';
 import { sleep } from '../base/clock.ts';
-import { codeOf } from '../base/errors.ts';
+import { codeOf, isBug } from '../base/errors.ts';
 import type { Random } from '../base/random.ts';
 
 /** Contenders that have seen each other try again, each after a random pause. */
@@ -24,6 +28,7 @@ const MAX_ATTEMPTS = 10;
 const MAX_PAUSE_MS = 50;
 /** The longest path of a socket that all systems support, in bytes. */
 const MAX_SOCKET_PATH = 103;
+const UNPROTECTED: AsyncDisposable = { [Symbol.asyncDispose]: async () => {} };
 
 /**
  * Locks a file, which need not exist, until the result is disposed or the process ends. Resolves
@@ -39,11 +44,15 @@ export async function lockFile(
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     if (await isLocked(path)) return undefined;
 
+    const firstName = socketPrefixOf(path) + random.hex(8);
     const ownName = socketPrefixOf(path) + random.hex(8);
-    const socket = await listenOn(dirname(path), ownName).catch(() => new AsyncDisposableStack());
-    if (!(await isLocked(path, ownName))) return socket;
+    const socket = await listenOn(dirname(path), firstName, ownName).catch((error: unknown) => {
+      // ENOENT means that another contender has removed the socket under its first name.
+      return systemCodeOf(error) === 'ENOENT' ? undefined : UNPROTECTED;
+    });
+    if (socket !== undefined && !(await isLocked(path, ownName))) return socket;
 
-    await socket.disposeAsync();
+    await socket?.[Symbol.asyncDispose]();
     await sleep(clock, Math.ceil(random.next() * MAX_PAUSE_MS));
   }
   return undefined;
@@ -59,10 +68,10 @@ export async function isLocked(path: string, ownName?: string): Promise<boolean>
   for (const name of await readdir(directory).catch(() => [])) {
     if (name === ownName || !name.startsWith(socketPrefixOf(path))) continue;
 
-    const outcome = await connectTo(directory, name).catch(codeOf);
+    const outcome = await withSocketPath(directory, name, connectTo).catch(systemCodeOf);
     // The queue of connections fills up while the holder is paused.
     if (outcome === 'connected' || outcome === 'EAGAIN') return true;
-    if (outcome === 'ECONNREFUSED') await rm(join(directory, name)).catch(() => {});
+    if (outcome === 'ECONNREFUSED') await rm(join(directory, name)).catch(systemCodeOf);
   }
   return false;
 }
@@ -71,36 +80,56 @@ function socketPrefixOf(path: string): string {
   return `.${basename(path)}.lock-`;
 }
 
-async function listenOn(directory: string, name: string): Promise<AsyncDisposableStack> {
-  await using resources = new AsyncDisposableStack();
-  const path = await socketPathOf(directory, name, resources);
-  const server = createServer((socket) => socket.destroy()).unref();
-  // Instances of other users must be able to connect, too.
-  await once(server.listen({ path, exclusive: true, writableAll: true }), 'listening');
-
-  // A connection that cannot be accepted has already served its purpose.
-  server.on('error', () => {});
-  resources.use(server);
-  return resources.move();
+/** Returns the code of an expected failure, such as `EACCES`, and throws a bug again. */
+function systemCodeOf(error: unknown): string | undefined {
+  if (isBug(error)) throw error;
+  return codeOf(error);
 }
 
-async function connectTo(directory: string, name: string): Promise<'connected'> {
-  await using resources = new AsyncDisposableStack();
-  const socket = connect(await socketPathOf(directory, name, resources));
+/** Creates a socket under `firstName`, and renames it to `name` as soon as it listens. */
+async function listenOn(
+  directory: string,
+  firstName: string,
+  name: string,
+): Promise<AsyncDisposable> {
+  const server = createServer((socket) => socket.destroy()).unref();
+  // A connection that cannot be accepted has already served its purpose.
+  server.on('error', () => {});
+  await withSocketPath(directory, firstName, (path) =>
+    // Instances of other users must be able to connect, too.
+    once(server.listen({ path, exclusive: true, writableAll: true }), 'listening'),
+  );
+
+  const close = async (): Promise<void> => {
+    // The server removes only the first name when it closes.
+    await rm(join(directory, name)).catch(systemCodeOf);
+    await server[Symbol.asyncDispose]();
+  };
+  try {
+    await rename(join(directory, firstName), join(directory, name));
+  } catch (error) {
+    await close();
+    throw error;
+  }
+  return { [Symbol.asyncDispose]: close };
+}
+
+async function connectTo(path: string): Promise<'connected'> {
+  const socket = connect(path);
   await once(socket, 'connect');
   socket.destroy();
   return 'connected';
 }
 
 /** If the path is too long for a socket, Linux offers a short one while the directory is open. */
-async function socketPathOf(
+async function withSocketPath<Result>(
   directory: string,
   name: string,
-  resources: AsyncDisposableStack,
-): Promise<string> {
+  use: (path: string) => Promise<Result>,
+): Promise<Result> {
   const path = join(directory, name);
-  if (Buffer.byteLength(path) <= MAX_SOCKET_PATH) return path;
+  if (Buffer.byteLength(path) <= MAX_SOCKET_PATH) return use(path);
 
-  const { fd } = resources.use(await open(directory));
-  return `/proc/self/fd/${fd}/${name}`;
+  await using handle = await open(directory);
+  return await use(`/proc/self/fd/${handle.fd}/${name}`);
 }

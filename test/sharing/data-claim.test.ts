@@ -1,6 +1,7 @@
 /** Instances in one directory find their own files, and leave the files of others alone. */
 import assert from 'node:assert/strict';
 import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { Server, Socket } from 'node:net';
 import { join } from 'node:path';
 import { beforeEach, describe, it } from 'node:test';
 import { systemClock } from '../../src/base/clock.ts';
@@ -208,5 +209,56 @@ describe('the lock of a file', () => {
     const directory = join(temporaryFolder('data'), 'long'.repeat(40));
     mkdirSync(directory);
     await contend(directory);
+  });
+
+  // A socket refuses connections between `bind` and `listen`. A contender that connects just then
+  // takes it for the remains of a crash, and removes it at any later moment.
+  for (const moment of ['before chmod', 'after chmod', 'after the lock is granted']) {
+    it(`has one holder if a contender removes a new socket ${moment}`, async (t) => {
+      const directory = temporaryFolder('data');
+      const path = join(directory, 'records-1');
+      let boundPath = '';
+      const removeSocket = () => rmSync(boundPath, { force: true });
+
+      // This method of Node.js calls `bind` and `listen`. Its caller then applies `writableAll`.
+      const prototype = Server.prototype as Server & { _listen2(...args: unknown[]): void };
+      const { _listen2: bindAndListen } = prototype;
+      function bindAndLoseSocket(this: Server, ...args: unknown[]): void {
+        bindAndListen.apply(this, args);
+        boundPath = String(args[0]);
+        if (moment === 'before chmod') removeSocket();
+        if (moment === 'after chmod') this.once('listening', removeSocket);
+      }
+      t.mock.method(prototype, '_listen2', bindAndLoseSocket, { times: 1 });
+
+      {
+        await using lock = await lockFile(path, systemClock, systemRandom);
+        assert.ok(lock);
+        assert.ok(boundPath.startsWith(directory));
+        removeSocket();
+        assert.equal(await isLocked(path), true);
+      }
+      assert.deepEqual(readdirSync(directory), []);
+    });
+  }
+
+  it('is granted if no socket can be created', async () => {
+    const path = join(temporaryFolder('data'), 'missing/records-1');
+    await using lock = await lockFile(path, systemClock, systemRandom);
+    assert.ok(lock);
+  });
+
+  it('does not take a bug for a failure of the system', async (t) => {
+    const path = join(temporaryFolder('data'), 'records-1');
+    const bug = () => {
+      throw new ReferenceError('Example is not defined');
+    };
+
+    t.mock.method(Server.prototype, 'listen', bug, { times: 1 });
+    await assert.rejects(lockFile(path, systemClock, systemRandom), ReferenceError);
+
+    await using _lock = await lockFile(path, systemClock, systemRandom);
+    t.mock.method(Socket.prototype, 'connect', bug, { times: 1 });
+    await assert.rejects(isLocked(path), ReferenceError);
   });
 });
