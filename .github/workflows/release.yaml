@@ -1,6 +1,6 @@
 name: Release
 
-# A tag, such as v0.1.0, tests and builds everything. It is published when a maintainer approves:
+# A tag, such as v0.3.0, tests and builds everything. It is published when a maintainer approves:
 # see tools/release/README.md.
 # Started by hand on a branch, this workflow publishes nothing.
 on:

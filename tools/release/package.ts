@@ -9,6 +9,7 @@ import { join, resolve } from 'node:path';
 import { env } from 'node:process';
 import { Command } from 'commander';
 import manifest from '../../package.json' with { type: 'json' };
+import { changesOf, UNRELEASED } from './changelog.ts';
 import { buildNpmPackage } from './npm-package.ts';
 
 const command = new Command('package.ts')
@@ -18,11 +19,19 @@ const command = new Command('package.ts')
 
 const { name, version } = manifest;
 const tag = `v${version}`;
-if (env['GITHUB_REF_TYPE'] === 'tag' && env['GITHUB_REF_NAME'] !== tag)
+const isTagged = env['GITHUB_REF_TYPE'] === 'tag';
+if (isTagged && env['GITHUB_REF_NAME'] !== tag)
   throw new Error(
     `the tag ${env['GITHUB_REF_NAME']} is not the version in package.json, ` +
       `${version} (see tools/release/README.md)`,
   );
+
+const changelog = readFileSync('CHANGELOG.md', 'utf8');
+const released = changesOf(changelog, version);
+if (isTagged && !released)
+  throw new Error(`CHANGELOG.md has no changes under ${version} (see tools/release/README.md)`);
+// On a branch, the version may not have its heading yet.
+const changes = released ?? changesOf(changelog, UNRELEASED) ?? '';
 
 const repository = env['GITHUB_REPOSITORY'] ?? 'OWNER/REPOSITORY';
 const github = `https://github.com/${repository}`;
@@ -58,10 +67,9 @@ try {
   rmSync(folder, { recursive: true, force: true });
 }
 
-const [, changes = ''] = readFileSync('CHANGELOG.md', 'utf8').split(/^## .*\n/m);
 const linuxBuilds = '`linux-x64`, `linux-arm64`';
 const containerOptions = '--upstream http://192.0.2.10:3000 --limit 10/10s --listen 0.0.0.0:8080';
-const notes = `${changes.trim()}
+const notes = `${changes}
 
 ## Install
 

@@ -322,7 +322,7 @@ async function upgradeWithFullStop(fleet: Fleet, scenario: Scenario, earlier: Pr
 const [ref = ''] = program
   .name('npx node tools/upgrade-test/main.ts')
   .description('Upgrades a fleet from an earlier version under load, and rolls it back.')
-  .argument('<ref>', 'tag or commit of the earlier version, such as v0.1.0')
+  .argument('<ref>', 'tag or commit of the earlier version, such as 62ab0cc77')
   .parse().args;
 if (!isCommit(ref)) program.error(`${ref} is not a commit of this clone (run git fetch --tags)`);
 

@@ -17,6 +17,7 @@ import { copyLibraries } from '../../../test/support/machine/libraries.ts';
 import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import { requireServer } from '../../../test/support/servers/servers.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
+import { changesOf, UNRELEASED } from '../changelog.ts';
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as {
@@ -76,7 +77,13 @@ describe('the files of a release', () => {
     it('include notes whose links work outside the repository', () => {
       const notes = readFileSync(join(dir, 'notes.md'), 'utf8');
       const { headings, links } = parsePage('notes.md', notes);
-      assert.ok(headings.some(({ level, title }) => level === 3 && title === 'Added'));
+      const changelog = readFileSync(join(ROOT, 'CHANGELOG.md'), 'utf8');
+      const changes = changesOf(changelog, version) ?? changesOf(changelog, UNRELEASED) ?? '';
+      const expected = parsePage('CHANGELOG.md', changes).headings.map(({ title }) => title);
+      assert.deepEqual(
+        headings.map(({ title }) => title),
+        [...expected, 'Install'],
+      );
       for (const { target } of links) assert.match(target, /^https:/);
     });
 
@@ -162,8 +169,9 @@ it('npm version replaces the start from a clone in all pages', () => {
   ])
     cpSync(join(ROOT, path), join(dir, path), { recursive: true });
   symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
-  writeFileSync(join(dir, 'CHANGELOG.md'), '## [Unreleased]\n');
+  writeFileSync(join(dir, 'CHANGELOG.md'), '## [Unreleased]\n\n- A change.\n');
   execFileSync(process.execPath, ['tools/release/prepare.ts'], { cwd: dir });
+  assert.equal(changesOf(readFileSync(join(dir, 'CHANGELOG.md'), 'utf8'), version), '- A change.');
   const readme = readFileSync(join(dir, 'README.md'), 'utf8');
   assert.match(readme, /^npx sluice-gateway --upstream /m);
   assert.doesNotMatch(readme, /npm start|<!--/);
