@@ -66,6 +66,7 @@ const PLACES = [
   'SECURITY.md',
   'STYLE.md',
   'CHANGELOG.md',
+  'UPGRADING.md',
   ...globSync('src/**/*.md', { cwd: ROOT }),
   'lua/README.md',
   'test/README.md',

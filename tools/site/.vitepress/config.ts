@@ -56,6 +56,7 @@ export default withMermaid({
       { text: 'Documentation', link: '/docs/' },
       { text: 'Tutorial', link: '/docs/tutorial/' },
       { text: 'Changelog', link: '/CHANGELOG' },
+      { text: 'Upgrading', link: '/UPGRADING' },
     ],
     sidebar: readSidebar(),
     outline: [2, 3],
