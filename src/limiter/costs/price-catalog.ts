@@ -4,6 +4,7 @@
  * its `updatePrices`.
  */
 import assert from 'node:assert/strict';
+import { isDeepStrictEqual } from 'node:util';
 import type * as Catalog from '@pydantic/genai-prices';
 import type { ModelInfo, ModelPrice, PriceCalculation, PriceOptions } from '@pydantic/genai-prices';
 import { BoundedCache } from '../../base/bounded-cache.ts';
@@ -59,6 +60,8 @@ const NEEDED_PRICES = Object.entries({
   web_searches: 'web_searches_kcount',
   storage_searches: 'storage_searches_kcount',
 });
+/** The prices whose units Sluice counts. A model can have others, such as hours of sound. */
+const COUNTED_PRICE = /_mtok$|^(?:requests|web_searches|storage_searches)_kcount$/;
 /** Google bills a call of these models as one search, however many queries it has made. */
 const ONE_SEARCH_PER_CALL = /^gemini-[12]\./;
 
@@ -104,16 +107,17 @@ function searchCatalog(name: string, provider: string | undefined): ListedModel 
     const standard = listPricesOf(found, name, options);
     if (standard === undefined) return undefined;
 
-    const { id, price_variants: variants = [] } = found.model;
     const pricesOfTier = (serviceTier: string): ListPrices | undefined => {
-      // For a tier that it does not know, the catalog would silently return the standard prices.
-      if (!variants.some(({ when }) => when['service_tier'] === serviceTier)) return undefined;
-
       const inTier = { ...options, priceContext: { service_tier: serviceTier } };
       const variant = lookUp(name, inTier);
-      return variant === null ? undefined : listPricesOf(variant, name, inTier);
+      // The catalog silently returns the standard prices for a tier that it does not know, that
+      // starts at a later date, or that it knows only at the model's maker and not at Azure.
+      if (variant === null || isDeepStrictEqual(variant.model_price, found.model_price)) {
+        return undefined;
+      }
+      return listPricesOf(variant, name, inTier);
     };
-    return { id, ...standard, pricesOfTier };
+    return { id: found.model.id, ...standard, pricesOfTier };
   }
   return undefined;
 }
@@ -150,6 +154,7 @@ function listPricesOf(
 
   const textPrices: PricesAt = (inputTokens) => pricesAt(listed, input, inputTokens);
   const isNamedModel = isNamed(model, name);
+  const countsAllUnits = Object.keys(listed).every((price) => COUNTED_PRICE.test(price));
   const billOf = (work: Work): Bill | undefined => {
     // The catalog would charge nothing for output that has no price.
     if (work.tokens.output > 0 && !('output_mtok' in listed)) return undefined;
@@ -164,7 +169,8 @@ function listPricesOf(
       : catalogUnitsOf(usageOf(work.tokens, extras), name, options);
     if (units === undefined) return undefined;
 
-    const lacksPrice = otherTools > 0 || !covers(model, listed, extras) || !isNamedModel;
+    const lacksPrice =
+      otherTools > 0 || !covers(model, listed, extras) || !isNamedModel || !countsAllUnits;
     return { units, lacksPrice };
   };
   return { pricesAt: textPrices, billOf };

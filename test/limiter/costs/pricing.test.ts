@@ -7,6 +7,7 @@ import lock from '../../../package-lock.json' with { type: 'json' };
 import { systemClock } from '../../../src/base/clock.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
 import { PRICE_PROVIDERS } from '../../../src/config/schema/cost.ts';
+import { surchargeOf } from '../../../src/limiter/costs/llm/price-options.ts';
 import { loadPriceCatalog } from '../../../src/limiter/costs/price-catalog.ts';
 import type { Pricing } from '../../../src/limiter/costs/pricing.ts';
 import { Price, pricingOf } from '../../../src/limiter/costs/pricing.ts';
@@ -72,6 +73,40 @@ test('a configured provider decides whose list prices apply', async () => {
   const pricing = await pricingWith('provider: groq');
   priceOf(pricing, 'llama-3.3-70b-versatile');
   assert.ok('kind' in pricing.ofRequest('claude-sonnet-4-5'));
+});
+
+test('a service tier has no price where the library only repeats the standard price', async () => {
+  const atOpenAi = priceOf(await pricingWith(), 'gpt-4o');
+  assert.equal(atOpenAi.inTier('priority')?.unitsOf(ONE_INPUT_TOKEN), 4.25);
+  assert.equal(atOpenAi.inTier('unknown'), undefined);
+
+  const atAzure = priceOf(await pricingWith('provider: azure'), 'gpt-4o');
+  assert.equal(atAzure.inTier('priority'), undefined);
+});
+
+test('the library has no condition for prices that Sluice overlooks', () => {
+  const conditions = PRICE_PROVIDERS.flatMap((providerId) => findProvider({ providerId })?.models)
+    .flatMap((model) => model?.price_variants ?? [])
+    .flatMap(({ when }) => Object.keys(when));
+
+  // Batches are not metered. OpenRouter (`route`) and Perplexity (`search_type`) report their bill.
+  const known = ['processing', 'route', 'search_type', 'service_tier', 'speed'];
+  assert.deepEqual([...new Set(conditions)].sort(), known);
+});
+
+test('the surcharge for fast mode equals that of the library', () => {
+  const surcharge = surchargeOf((field) => field === 'speed');
+  const models = findProvider({ providerId: 'anthropic' })?.models.filter((model) =>
+    model.price_variants?.some(({ when }) => when['speed'] === 'fast'),
+  );
+  assert.ok(models?.length);
+
+  const usage = { input_tokens: 3e6, cache_read_tokens: 1e6, output_tokens: 1e6 };
+  for (const { id } of models) {
+    const dollarsAt = (speed: string): number =>
+      Number(calcPrice(usage, id, { priceContext: { speed } })?.total_price);
+    assert.ok(Math.abs(dollarsAt('fast') - surcharge * dollarsAt('standard')) < 1e-6, id);
+  }
 });
 
 test('a model without a price for tokens is refused, with the setting to add', async () => {

@@ -3,8 +3,8 @@ import type { RequestFields } from '../../../request/limited-request.ts';
 import { arrayAt, countAt, parsed, stringAt, valueAt } from './usage-object.ts';
 
 /**
- * Requests and usages have these fields alike. The price catalog lacks the surcharges, so they are
- * only estimates.
+ * Requests and usages have these fields alike. The price catalog has the prices of fast mode for
+ * only some models, and none for regions, so the surcharges are only estimates.
  */
 const SURCHARGES = [
   { field: 'speed', value: 'fast', factor: 2 },

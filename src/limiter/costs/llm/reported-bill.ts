@@ -7,7 +7,7 @@ import { stringAt, valueAt } from './usage-object.ts';
 /** The names of the models that each provider serves. Perplexity also routes to `maker/model`. */
 const MODELS = {
   openrouter: /\//,
-  perplexity: /sonar|\//i,
+  perplexity: /sonar|^pplx-|\//i,
   'x-ai': /grok/i,
 };
 /** xAI reports its bill in ticks. */

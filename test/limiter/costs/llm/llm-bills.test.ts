@@ -187,7 +187,7 @@ const BILLS: Record<string, [Call, Bill]> = {
   'an interaction': [{ model: 'gemini-2.5-flash', answer: { usage: INTERACTION } }, [3_070, 0, 0]],
   'an interaction with sound and a search, in a stream': [
     {
-      model: 'gemini-2.5-flash',
+      model: 'gemini-3-flash-preview',
       answer: [
         {
           event_type: 'interaction.completed',
@@ -202,15 +202,19 @@ const BILLS: Record<string, [Call, Bill]> = {
       ],
       isCut: true,
     },
-    [3_070 + 700 + 35_000, 0, 0],
+    [1_000 + 450 + 3_000 + 14_000, 0, 0],
   ],
   'sound at Gemini, partly cached': [
-    gemini('gemini-2.5-flash', {
+    gemini('gemini-3-flash-preview', {
       cachedContentTokenCount: 4_000,
       promptTokensDetails: [{ modality: 'AUDIO', tokenCount: 9_000 }],
       cacheTokensDetails: [{ modality: 'AUDIO', tokenCount: 4_000 }],
     }),
-    [300 + 5_000 + 400 + 2_500, 0, 0],
+    [500 + 5_000 + 400 + 3_000, 0, 0],
+  ],
+  'a model that also has a price by the minute': [
+    billed({ prompt_audio_seconds: 60 }, 'voxtral-small-2507'),
+    [130, 0, 1],
   ],
   'details that contradict their totals': [
     gemini('gemini-2.5-flash', {
@@ -319,6 +323,10 @@ const BILLS: Record<string, [Call, Bill]> = {
   'the bill of Perplexity as the provider': [
     { ...billed({ cost: { total_cost: 0.009 } }, 'sonar'), limit: 'perplexity' },
     [9_000, 0, 0],
+  ],
+  'the bill of Perplexity for embeddings': [
+    billed({ completion_tokens: 0, cost: { total_cost: 0.000_42 } }, 'pplx-embed-v2-context-9b'),
+    [420, 0, 0],
   ],
   'a discount': [billed({ cost: 0.000_7, is_byok: false }), [700, 0, 0]],
   'a cache price that the catalog lacks': [
