@@ -21,8 +21,15 @@ updates:
       production:
         dependency-type: production
         update-types: [minor, patch]
-        # Sluice relies on how ioredis logs in and fails, so each version gets its own review.
-        exclude-patterns: [ioredis]
+        exclude-patterns:
+          # Sluice relies on how ioredis logs in and fails, so each version gets its own review.
+          - ioredis
+          # New prices change bills, and must not wait for an update of another package.
+          - '@pydantic/genai-prices'
+          # Their newest versions need a newer Node.js than `engines`, and would block the group.
+          - '@opentelemetry/*'
+      opentelemetry:
+        patterns: ['@opentelemetry/*']
       development:
         dependency-type: development
         update-types: [minor, patch]
