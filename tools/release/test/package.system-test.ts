@@ -17,10 +17,12 @@ import { sendAndReset } from '../../../test/support/clients/resets.ts';
 import { createCertificates } from '../../../test/support/inputs/certificates.ts';
 import { plainRecord, RECORD, requestHead } from '../../../test/support/inputs/wire.ts';
 import { runSluice, startAsChildProcess } from '../../../test/support/instances/gateway-process.ts';
+import { freePort } from '../../../test/support/machine/free-port.ts';
 import { temporaryFolder } from '../../../test/support/machine/temporary-folder.ts';
 import type { Redis } from '../../../test/support/servers/redis.ts';
 import { startRedis } from '../../../test/support/servers/redis.ts';
 import { startUpstream } from '../../../test/support/stand-ins/upstream.ts';
+import { MID_MONTH } from '../../../test/support/time/endless-window.ts';
 import { eventually } from '../../../test/support/time/eventually.ts';
 
 const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
@@ -247,6 +249,42 @@ describe('the npm package', { concurrency: 3 }, () => {
       assert.deepEqual(result, { code: 0, stdout: '429 200\n', stderr: '' });
     });
   }
+
+  it(`keeps a customer, a block and a quota over a restart on Node.js ${OLDEST}`, async () => {
+    const home = temporaryFolder('home');
+    const config = {
+      listen: `127.0.0.1:${await freePort()}`,
+      admin: { listen: `127.0.0.1:${await freePort()}` },
+      workers: 1,
+      customers: 'header:x-api-key',
+      routes: [{ respond: { status: 204 }, requireCustomer: true, limits: ['monthly'] }],
+      limits: { monthly: { key: 'header:x-api-key', rate: '2/1mo', calendar: MID_MONTH } },
+    };
+    writeFileSync(join(home, 'sluice.yaml'), JSON.stringify(config));
+    const start = () =>
+      startAsChildProcess({ program: [node(OLDEST), sluice], args: ['sluice.yaml'], cwd: home });
+    const statusOf = async (port: number, key: string) =>
+      (await request({ port, headers: { 'x-api-key': key } })).status;
+
+    await using first = await start();
+    for (const record of ['customers/ada', 'customers/eve', 'blocked/header:x-api-key=eve']) {
+      const response = await fetch(`${first.adminUrl}/v1/${record}`, {
+        method: 'PUT',
+        headers: { 'content-type': 'application/json' },
+        body: '{}',
+      });
+      assert.ok(response.ok, await response.text());
+    }
+    assert.equal(await statusOf(first.port, 'ada'), 204);
+    assert.equal(await first.stop(), 0);
+    assert.doesNotMatch(first.stdout(), /"level":"error"/);
+
+    await using second = await start();
+    assert.equal(await statusOf(second.port, 'ada'), 204);
+    assert.equal(await statusOf(second.port, 'ada'), 429);
+    assert.equal(await statusOf(second.port, 'eve'), 403);
+    assert.equal(await statusOf(second.port, 'unknown'), 401);
+  });
 
   it('runs from a checkout on the oldest Node.js that a checkout accepts', async () => {
     const program = [node('24.0.0'), join(ROOT, 'bin/sluice.cjs')];
