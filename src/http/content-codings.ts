@@ -1,4 +1,5 @@
 /** The values of Content-Encoding that Sluice can decompress, in requests and in responses. */
+import assert from 'node:assert/strict';
 import type { Transform } from 'node:stream';
 import type { ZlibOptions, ZstdOptions } from 'node:zlib';
 import zlib from 'node:zlib';
@@ -38,5 +39,6 @@ export function createDecoder(
   options?: DecoderOptions,
 ): Transform {
   const create = isRawDeflate(coding, firstByte) ? zlib.createInflateRaw : DECODERS[coding];
+  assert(create !== undefined, 'contentCodingOf returns only codings that have a decoder');
   return create(options);
 }

@@ -13,7 +13,7 @@ import { PLACEHOLDERS } from '../placeholders.ts';
 import type { Given, TypeDefinition } from './type-definition.ts';
 import { matching, text, written } from './type-definition.ts';
 
-interface StatusRange {
+export interface StatusRange {
   readonly from: number;
   readonly to: number;
 }

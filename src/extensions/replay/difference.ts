@@ -12,7 +12,7 @@ export type DifferenceReport = ReturnType<Difference['report']>;
 /** Requests that only one of the configurations denies. */
 export type SideReport = DifferenceReport['onlyFirst'];
 
-interface Example {
+export interface Example {
   readonly file: string;
   readonly line: number;
   readonly atMs: number;

@@ -56,7 +56,9 @@ export async function decompress(
   const [firstByte] = content;
   if (firstByte === undefined || isRawDeflate(compression, firstByte)) return HTTP_ERRORS.body;
 
-  const params = { [zlib.constants.ZSTD_d_windowLogMax]: ZSTD_WINDOW_LOG };
+  // Node.js has no zstd before 22.15.
+  const { ZSTD_d_windowLogMax: windowLogMax } = zlib.constants;
+  const params = windowLogMax === undefined ? {} : { [windowLogMax]: ZSTD_WINDOW_LOG };
   const chunks: Buffer[] = [];
   let bytes = 0;
   try {
