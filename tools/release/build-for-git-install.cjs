@@ -26,7 +26,7 @@ if (isGlobal && !existsSync(join(ROOT, 'node_modules/esbuild'))) {
   // dependencies, and replaces the global package with a link to the temporary clone.
   process.stderr.write(
     'sluice: npm cannot build Sluice during a global installation. Build it first:\n' +
-      `npm pack GIT_URL && npm install --global ./${name}-${version}.tgz\n`,
+      `npm pack --allow-git=all GIT_URL && npm install --global ./${name}-${version}.tgz\n`,
   );
   process.exitCode = 1;
 } else if (!installsDependenciesOfClone) {

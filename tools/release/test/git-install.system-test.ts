@@ -102,6 +102,8 @@ describe('the npm package from git', { concurrency: 2 }, () => {
       npm_config_prefix: join(cwd, 'global'),
       npm_config_prefer_offline: 'true',
       npm_config_audit: 'false',
+      // This is the default of npm 12, which does not run on Node.js 20.
+      npm_config_allow_git: 'none',
     };
     await run('/bin/sh', ['-ec', line], { cwd, env });
   }
@@ -127,7 +129,7 @@ describe('the npm package from git', { concurrency: 2 }, () => {
 
   it('has a command and a library that throttle, and the files of the built package', async () => {
     const project = join(dir, 'local');
-    await shell('npm-10', project, `npm install '${url}'`);
+    await shell('npm-10', project, `npm install --allow-git=all '${url}'`);
 
     for (const folder of [project, built]) {
       await assertCommandThrottles(join(folder, 'node_modules/.bin/sluice'));
@@ -148,12 +150,13 @@ describe('the npm package from git', { concurrency: 2 }, () => {
 
   it('refuses --global, and prints commands that work', async () => {
     const project = join(dir, 'user');
-    const refusal = await shell('npm-11', project, `npm install --global '${url}'`).then(
+    const command = `npm install --global --allow-git=all '${url}'`;
+    const refusal = await shell('npm-11', project, command).then(
       () => assert.fail('npm reported success'),
       (error: { readonly stderr: string }) => error.stderr,
     );
 
-    const advice = /npm pack GIT_URL && .*/.exec(refusal)?.[0];
+    const advice = /npm pack .*GIT_URL && .*/.exec(refusal)?.[0];
     assert.ok(advice, refusal);
     await shell('npm-11', project, advice.replace('GIT_URL', `'${url}'`));
     await assertCommandThrottles(join(project, 'global/bin/sluice'));
