@@ -5,14 +5,15 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { CHECKS, checkPart, partsOf, SAMPLES } from '../support/stored-samples/samples.ts';
+import { checkPart, checksOf, partsOf, SAMPLES } from '../support/stored-samples/samples.ts';
 
-describe('the backup', { concurrency: true }, () => {
+describe('a backup', { concurrency: true }, () => {
   for (const commit of readdirSync(SAMPLES)) {
     const folder = join(SAMPLES, commit);
     for (const part of partsOf(folder).filter(({ isBackup }) => isBackup)) {
-      for (const check of CHECKS) {
-        it(`of ${commit} restores ${check.when}`, () => checkPart(folder, part, check));
+      for (const check of checksOf(part)) {
+        it(`in ${part.name} of ${commit} restores ${check.when}`, () =>
+          checkPart(folder, part, check));
       }
     }
   }

@@ -10,12 +10,11 @@ import { it } from 'node:test';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { BACKUP_FILE } from '../support/stored-samples/backup.ts';
 import { parseDump } from '../support/stored-samples/redis-dump.ts';
-import { SAMPLES, writeSample } from '../support/stored-samples/samples.ts';
+import { SAMPLES, STEADY_PARTS, writePart } from '../support/stored-samples/samples.ts';
 import { REDIS_DUMP } from '../support/stored-samples/stores.ts';
 
-/** What a crash or a loss leaves behind depends on timing, so these parts have no fixed shapes. */
-const STEADY_FILES = '{redis,data-*,backup}/**';
-/** Whether a key with a shorter TTL still exists at the end also depends on timing. */
+const STEADY_FILES = STEADY_PARTS.map(({ name }) => `${name}/**`);
+/** Whether a key with a shorter TTL still exists at the end depends on timing. */
 const MIN_TTL_MS = 5 * 60_000;
 const DATA_HEADER = '["sluice ';
 
@@ -73,7 +72,7 @@ function shapesInSample(folder: string): string[] {
 
 it('this version stores nothing that the samples lack', async () => {
   const folder = temporaryFolder('sample');
-  await writeSample(folder);
+  for (const part of STEADY_PARTS) await writePart(folder, part);
 
   const current = new Set(shapesInSample(folder));
   const known = readdirSync(SAMPLES).flatMap((commit) => shapesInSample(join(SAMPLES, commit)));

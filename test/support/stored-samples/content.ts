@@ -20,11 +20,22 @@ export interface Content {
   readonly name: string;
   /** Each limit gets a route for `/NAME` and `/NAME/*`. */
   readonly limits?: Readonly<Record<string, object>>;
-  /** `redis` is there to cause a loss, if the sample is in Redis. */
-  write(sluice: Client, redis: Redis | undefined): Promise<void>;
+  write(sluice: Client, deployment: Deployment): Promise<void>;
   /** Asserts that an instance knows what `write` has stored. It may change the data. */
   check(sluice: Client): Promise<void>;
   checkNextMonth?(sluice: Client): Promise<void>;
+}
+
+/** Lets a content cause a loss, a crash or a restart while it is written. */
+export interface Deployment {
+  /** Is undefined if the sample is in a `data` directory. */
+  readonly redis: Redis | undefined;
+  /** Stops the instance gracefully. */
+  stop(): Promise<void>;
+  /** Kills the instance. */
+  crash(): Promise<void>;
+  /** Starts the next instance, and waits until it is ready. It writes the remaining contents. */
+  start(): Promise<Client>;
 }
 
 /** Talks to an instance of any version. */

@@ -97,6 +97,18 @@ const YIELDING_OVERRIDES: Content = {
   },
 };
 
+const RATES_BY_PATH = { '/v1/limits/two-rates/overrides/raised': { rate: ['3/1d', '9/30d'] } };
+
+export const OVERRIDE_WITH_RATES: Content = {
+  name: 'override-with-several-rates',
+  limits: { 'two-rates': { key, rate: '1/1d' } },
+  write: (sluice) => putAll(sluice, RATES_BY_PATH),
+  async check(sluice) {
+    await assertAll(sluice, RATES_BY_PATH);
+    await sluice.assertLeft('/two-rates', 'raised', 3);
+  },
+};
+
 const BLOCKS_BY_PATH = {
   [`/v1/blocked/${key}=leaked`]: { reason: 'leaked key' },
   [`/v1/blocked/${key}=unpaid`]: { expires },

@@ -17,10 +17,16 @@ import { eventually } from '../time/eventually.ts';
 import { systemClockWith } from '../time/system-clock-with.ts';
 import { ACCOUNTS } from './accounts.ts';
 import { runOnBackup } from './backup.ts';
-import type { Content } from './content.ts';
+import type { Content, Deployment } from './content.ts';
 import { Client, NEXT_MONTH, SOON, WRITTEN_AT } from './content.ts';
 import { COUNTERS, PERMIT } from './counters.ts';
-import { CUSTOMERS_ONLY, RECORDS, RECORDS_IN_BACKUP } from './records.ts';
+import {
+  OPEN_MARK_IN_BACKUP,
+  SUSPECTED_LOSS,
+  UNACCOUNTED_PROCESS,
+  UNNOTICED_CRASH,
+} from './open-marks.ts';
+import { CUSTOMERS_ONLY, OVERRIDE_WITH_RATES, RECORDS, RECORDS_IN_BACKUP } from './records.ts';
 import type { Store } from './stores.ts';
 import { inDataOfLeader, inLocalData, inRedis } from './stores.ts';
 import {
@@ -28,11 +34,13 @@ import {
   BUDGET,
   EMPTIED_REDIS,
   EVICTED_USAGE,
+  EXPIRED_LABEL,
+  MARKED_AGAIN,
   USAGE,
   USAGE_IN_BACKUP,
 } from './usage.ts';
 
-/** What one instance leaves in one store. */
+/** What Sluice leaves in one store. */
 export interface Part {
   /** The name of its folder. */
   readonly name: string;
@@ -44,7 +52,7 @@ export interface Part {
   readonly isBackup?: boolean;
 }
 
-/** Each part is opened twice. The second time shows that stored data also keeps its end. */
+/** A part is opened twice. The second time shows that stored data also keeps its end. */
 export const CHECKS = [
   { when: 'half an hour later', time: SOON, method: 'check' },
   { when: 'in the next month', time: NEXT_MONTH, method: 'checkNextMonth' },
@@ -58,39 +66,80 @@ export const SAMPLES = join(import.meta.dirname, '../../stored-formats/samples')
 const CONTENT_LIST = 'contents.txt';
 
 const IN_EVERY_STORE = [...COUNTERS, BUDGET, ...RECORDS, ...ACCOUNTS];
+const IN_REDIS = [...IN_EVERY_STORE, OVERRIDE_WITH_RATES, ...USAGE, MARKED_AGAIN];
 const MARKS = [EVICTED_USAGE, ACKNOWLEDGED_USAGE];
 const IN_BACKUP = [BUDGET, ...RECORDS_IN_BACKUP, ...ACCOUNTS, ...USAGE_IN_BACKUP, ...MARKS];
 
+/** What a crash or a loss leaves behind depends on timing, but these parts have fixed shapes. */
+export const STEADY_PARTS: readonly Part[] = [
+  { name: 'redis', createStore: inRedis, contents: [...IN_REDIS, EXPIRED_LABEL] },
+  { name: 'data-local', createStore: inLocalData, contents: IN_EVERY_STORE },
+  { name: 'data-leaders', createStore: inDataOfLeader, contents: IN_EVERY_STORE },
+  { name: 'backup', createStore: inRedis, contents: [...IN_BACKUP, EXPIRED_LABEL], isBackup: true },
+];
+
 const PARTS: readonly Part[] = [
-  { name: 'redis', createStore: inRedis, contents: [...IN_EVERY_STORE, ...USAGE] },
+  ...STEADY_PARTS,
   { name: 'redis-after-eviction', createStore: inRedis, contents: MARKS },
   { name: 'redis-after-loss', createStore: inRedis, contents: [EMPTIED_REDIS] },
   { name: 'redis-after-crash', createStore: inRedis, contents: [PERMIT], crashes: true },
-  { name: 'data-local', createStore: inLocalData, contents: IN_EVERY_STORE },
-  { name: 'data-leaders', createStore: inDataOfLeader, contents: IN_EVERY_STORE },
-  { name: 'backup', createStore: inRedis, contents: IN_BACKUP, isBackup: true },
+  {
+    name: 'redis-unnoticed-crash',
+    createStore: inRedis,
+    contents: [UNNOTICED_CRASH],
+    crashes: true,
+  },
+  { name: 'redis-noticed-crash', createStore: inRedis, contents: [UNACCOUNTED_PROCESS] },
+  { name: 'redis-after-failover', createStore: inRedis, contents: [SUSPECTED_LOSS] },
+  {
+    name: 'backup-after-crash',
+    createStore: inRedis,
+    contents: [OPEN_MARK_IN_BACKUP],
+    isBackup: true,
+  },
 ];
 
 /** Writes a sample into a new folder. `program` runs a version of Sluice, by default this one. */
 export async function writeSample(folder: string, program?: readonly string[]): Promise<void> {
-  for (const part of PARTS) {
-    await using store = await part.createStore(WRITTEN_AT);
-    await using upstream = await startUpstream(respond);
-    await using instance = await startProgram(program, configOf(part, store, upstream.url), store);
-    await waitUntilReady(instance);
+  for (const part of PARTS) await writePart(folder, part, program);
+}
 
-    for (const content of part.contents) await content.write(new Client(instance), store.redis);
+/** Adds one part to the sample in `folder`, like {@link writeSample}. */
+export async function writePart(
+  folder: string,
+  part: Part,
+  program?: readonly string[],
+): Promise<void> {
+  await using store = await part.createStore(WRITTEN_AT);
+  await using upstream = await startUpstream(respond);
+  await using instances = new AsyncDisposableStack();
+  const startInstance = async (): Promise<Gateway> => {
+    const config = configOf(part, store, upstream.url);
+    const started = instances.use(await startProgram(program, config, store));
+    await waitUntilReady(started);
+    return started;
+  };
 
-    const ofPart = join(folder, part.name);
-    mkdirSync(ofPart, { recursive: true });
-    if (part.isBackup) await runOnBackup(['backup'], ofPart, instance, program);
-    if (part.crashes) await instance.kill9();
-    else assert.equal(await instance.stop(), 0, instance.stderr());
+  let instance = await startInstance();
+  const deployment: Deployment = {
+    redis: store.redis,
+    stop: async () => assert.equal(await instance.stop(), 0, instance.stderr()),
+    crash: () => instance.kill9(),
+    async start() {
+      instance = await startInstance();
+      return new Client(instance);
+    },
+  };
+  for (const content of part.contents) await content.write(new Client(instance), deployment);
 
-    if (!part.isBackup) await store.save(ofPart);
-    const lines = part.contents.map(({ name }) => `${part.name}/${name}\n`);
-    appendFileSync(join(folder, CONTENT_LIST), lines.join(''));
-  }
+  const ofPart = join(folder, part.name);
+  mkdirSync(ofPart, { recursive: true });
+  if (part.isBackup) await runOnBackup(['backup'], ofPart, instance, program);
+  await (part.crashes ? deployment.crash() : deployment.stop());
+
+  if (!part.isBackup) await store.save(ofPart);
+  const lines = part.contents.map(({ name }) => `${part.name}/${name}\n`);
+  appendFileSync(join(folder, CONTENT_LIST), lines.join(''));
 }
 
 /** Returns the parts of a sample, without the contents that were added after it was written. */
@@ -102,6 +151,11 @@ export function partsOf(folder: string): readonly Part[] {
   }));
   assert.deepEqual([...listed], [], `nothing checks these contents of ${folder}`);
   return parts.filter(({ contents }) => contents.length > 0);
+}
+
+/** Returns the checks that at least one content of a part has. */
+export function checksOf({ contents }: Part): readonly Check[] {
+  return CHECKS.filter(({ method }) => contents.some((content) => method in content));
 }
 
 /**

@@ -7,12 +7,13 @@ const key = 'header:x-api-key';
 const END_OF_JUNE = '2026-07-01T00:00:00.000Z';
 
 interface UsageList {
-  readonly usage: readonly { readonly units: number }[];
+  readonly usage: readonly { readonly key: string; readonly units: number }[];
   readonly incompleteSince?: string | null;
+  readonly incompleteUntil?: string | null;
 }
 
 /** Reads the period in which the sample was written. */
-function readUsage(sluice: Client, limit: string, query = ''): Promise<UsageList> {
+export function readUsage(sluice: Client, limit: string, query = ''): Promise<UsageList> {
   return sluice.admin('GET', `/v1/limits/${limit}/usage?period=2026-06-25${query}`);
 }
 
@@ -28,7 +29,8 @@ async function assertRows(list: Promise<UsageList>, rows: readonly object[]): Pr
   assert.ok(!incompleteSince, 'the usage is marked as incomplete');
 }
 
-function waitForUnits(sluice: Client, limit: string, units: number): Promise<boolean> {
+/** Waits until a row of the usage list has exactly these units. */
+export function waitForUnits(sluice: Client, limit: string, units: number): Promise<boolean> {
   const isStored = async () =>
     (await readUsage(sluice, limit)).usage.some((row) => row.units === units);
   return eventually(`the usage of ${limit} is stored`, isStored);
@@ -151,18 +153,18 @@ const DENIALS: Content = {
 
 const CREDIT = { client: 'credited', units: -2, id: 'ticket 7', reason: 'outage, "June"' };
 
-/** Sends the credit, and returns whether it was new. */
-async function credit(sluice: Client): Promise<boolean | undefined> {
+/** Sends adjustments for the period of the sample, and returns whether each was new. */
+async function adjust(sluice: Client, limit: string, batch: readonly object[]): Promise<boolean[]> {
   const result = await sluice.admin<{ adjustments: { isNew: boolean }[] }>(
     'POST',
-    '/v1/limits/adjusted/usage/adjustments',
-    { adjustments: [{ ...CREDIT, period: '2026-06-25' }] },
+    `/v1/limits/${limit}/usage/adjustments`,
+    { adjustments: batch.map((adjustment) => ({ ...adjustment, period: '2026-06-25' })) },
   );
-  return result.adjustments[0]?.isNew;
+  return result.adjustments.map(({ isNew }) => isNew);
 }
 
 async function checkCredit(sluice: Client): Promise<void> {
-  assert.equal(await credit(sluice), false);
+  assert.deepEqual(await adjust(sluice, 'adjusted', [CREDIT]), [false]);
   await assertRows(readUsage(sluice, 'adjusted'), [{ units: 1, adjustedUnits: -2 }]);
 }
 
@@ -173,7 +175,7 @@ const ADJUSTMENT: Content = {
     await sluice.admin('PUT', '/v1/customers/credited', {});
     await sluice.spend('/adjusted', 'credited', 3);
     await waitForUnits(sluice, 'adjusted', 3);
-    assert.equal(await credit(sluice), true);
+    assert.deepEqual(await adjust(sluice, 'adjusted', [CREDIT]), [true]);
   },
   async check(sluice) {
     await checkCredit(sluice);
@@ -182,7 +184,103 @@ const ADJUSTMENT: Content = {
   checkNextMonth: checkCredit,
 };
 
-/** A backup has no denials. */
+const CHARGES = [
+  { client: 'charged', units: 3, id: 'batch 1', reason: 'offline job' },
+  { client: 'uncharged', units: 2, id: 'batch 1', reason: 'offline job' },
+];
+
+function assertRemaining(sluice: Client, client: string, remaining: number): Promise<void> {
+  return sluice.assertShows(`/v1/limits/pending/keys/${client}`, { counters: [{ remaining }] });
+}
+
+async function repeatCharges(sluice: Client): Promise<void> {
+  assert.deepEqual(await adjust(sluice, 'pending', CHARGES), [false, false]);
+  await assertRows(readUsage(sluice, 'pending'), [
+    { units: 4, adjustedUnits: 3 },
+    { units: 2, adjustedUnits: 2 },
+  ]);
+}
+
+/**
+ * A batch of adjustments that has failed after it changed one of its two quotas. Both adjustments
+ * are still in `usage-pending`, and a repeat of the batch must change only the other quota.
+ */
+const PENDING_ADJUSTMENTS: Content = {
+  name: 'pending-adjustments',
+  limits: { pending: { key, rate: '5/1mo' } },
+  async write(sluice, { redis }) {
+    assert.ok(redis);
+    for (const { client } of CHARGES) await sluice.admin('PUT', `/v1/customers/${client}`, {});
+    await sluice.spend('/pending', 'charged', 1);
+    await waitForUnits(sluice, 'pending', 1);
+    const [charged] = (await readUsage(sluice, 'pending')).usage;
+    assert.ok(charged);
+
+    // A quota changes together with a key `sluice:adjusted:*`, which only one client may have now.
+    const allowedKeys = ['~sluice:[^a]*', `~sluice:adjusted:*{${charged.key}}`];
+    await redis.cli('ACL', 'SETUSER', 'default', 'resetkeys', ...allowedKeys);
+    await assert.rejects(adjust(sluice, 'pending', CHARGES), /: 503 /);
+    await eventually('one quota has changed', () =>
+      assertRemaining(sluice, 'charged', 1).then(() => true),
+    );
+    await redis.cli('ACL', 'SETUSER', 'default', 'allkeys');
+  },
+  async check(sluice) {
+    await assertRemaining(sluice, 'uncharged', 5);
+    await repeatCharges(sluice);
+    await assertRemaining(sluice, 'charged', 1);
+    await sluice.assertLeft('/pending', 'uncharged', 3);
+  },
+  async checkNextMonth(sluice) {
+    await repeatCharges(sluice);
+    await sluice.assertLeft('/pending', 'uncharged', 5);
+  },
+};
+
+/** The team had usage only in May, so its new day applies in June already (`wasUnused`). */
+const IDLE_TEAM = withUsage(
+  {
+    name: 'idle-team',
+    limits: { 'idle-team': { key: 'customer:team', rate: '5/1mo' } },
+    async write(sluice) {
+      await sluice.admin('PUT', '/v1/teams/idle', {});
+      await sluice.admin('PUT', '/v1/customers/idle-key', { team: 'idle' });
+      await sluice.admin('POST', '/v1/limits/idle-team/usage/adjustments', {
+        adjustments: [{ client: 'idle', units: 1, id: 'May', reason: 'import', period: 'last' }],
+      });
+      await sluice.admin('PATCH', '/v1/teams/idle', { firstDay: 20 });
+      await sluice.spend('/idle-team', 'idle-key', 3);
+    },
+  },
+  (sluice) => sluice.assertLeft('/idle-team', 'idle-key', 2),
+);
+
+/** Records are purged 30 days after they expire, which for this date is between the two checks. */
+const LAPSED = { label: 'Lapsed & Söhne', expires: '2026-05-29T00:00:00Z' };
+
+/** In the next month, the usage list has the label only from the copy in `usage-label`. */
+export const EXPIRED_LABEL = withUsage(
+  {
+    name: 'expired-label',
+    limits: { 'expired-label': { key, rate: '100/1mo' } },
+    async write(sluice, deployment) {
+      const { redis } = deployment;
+      assert.ok(redis);
+      await sluice.admin('PUT', '/v1/customers/lapsed', { label: LAPSED.label });
+      await sluice.spend('/expired-label', 'lapsed', 2);
+      await sluice.admin('PUT', '/v1/customers/lapsed', LAPSED);
+
+      // An instance copies the labels when it starts, and then only once an hour.
+      await deployment.stop();
+      await deployment.start();
+      const isCopied = async () => (await redis.cli('KEYS', '*:usage-label:*')) !== '';
+      await eventually('the label is copied', isCopied);
+    },
+  },
+  (sluice) => assertRows(readUsage(sluice, 'expired-label'), [{ label: LAPSED.label, units: 2 }]),
+);
+
+/** A backup has no denials, and no pending adjustments. */
 export const USAGE_IN_BACKUP: readonly Content[] = [
   MONTHLY_USAGE,
   CALENDARS,
@@ -190,7 +288,12 @@ export const USAGE_IN_BACKUP: readonly Content[] = [
   MONEY,
   ADJUSTMENT,
 ];
-export const USAGE: readonly Content[] = [...USAGE_IN_BACKUP, DENIALS];
+export const USAGE: readonly Content[] = [
+  ...USAGE_IN_BACKUP,
+  DENIALS,
+  PENDING_ADJUSTMENTS,
+  IDLE_TEAM,
+];
 
 /** Usage that is marked as incomplete, because Redis has lost the keys that match `pattern`. */
 function lostUsage(name: string, pattern: string): Content {
@@ -201,7 +304,7 @@ function lostUsage(name: string, pattern: string): Content {
     assert.partialDeepStrictEqual((await readUsage(sluice, name)).usage, [{ units: 2 }]);
   };
 
-  const write: Content['write'] = async (sluice, redis) => {
+  const write: Content['write'] = async (sluice, { redis }) => {
     assert.ok(redis);
     await sluice.spend(`/${name}`, 'client', 1);
     await waitForUnits(sluice, name, 1);
@@ -224,13 +327,28 @@ const TO_ACKNOWLEDGE = lostUsage('acknowledged-usage', '*:usage:acknowledged-usa
 export const ACKNOWLEDGED_USAGE = withUsage(
   {
     ...TO_ACKNOWLEDGE,
-    async write(sluice, redis) {
-      await TO_ACKNOWLEDGE.write(sluice, redis);
+    async write(sluice, deployment) {
+      await TO_ACKNOWLEDGE.write(sluice, deployment);
       await sluice.admin('POST', '/v1/limits/acknowledged-usage/usage/acknowledgments', {});
     },
   },
   (sluice) => assertRows(readUsage(sluice, 'acknowledged-usage'), [{ units: 2 }]),
 );
+
+const TO_MARK_AGAIN = lostUsage('marked-again', '*:usage:marked-again*');
+
+/** A second mark of one period, which has a number because the first mark was acknowledged. */
+export const MARKED_AGAIN: Content = {
+  ...TO_MARK_AGAIN,
+  async write(sluice, deployment) {
+    const { redis } = deployment;
+    assert.ok(redis);
+    await TO_MARK_AGAIN.write(sluice, deployment);
+    await sluice.admin('POST', '/v1/limits/marked-again/usage/acknowledgments', {});
+    await redis.cli('DEL', await redis.cli('KEYS', '*:usage:marked-again*'));
+    await eventually('the usage is marked', () => TO_MARK_AGAIN.check(sluice).then(() => true));
+  },
+};
 
 /** Marks a span of time, for all limits. */
 export const EMPTIED_REDIS = lostUsage('emptied-redis', '*');
