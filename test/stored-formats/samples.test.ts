@@ -2,19 +2,15 @@
  * Stored data opens in every later version. This test starts an instance on each sample that an
  * earlier version has written, and checks its values through requests and the admin API.
  */
-import { readdirSync } from 'node:fs';
-import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { CHECKS, checkPart, partsOf, SAMPLES } from '../support/stored-samples/samples.ts';
+import { distinctParts } from '../support/stored-samples/distinct-parts.ts';
+import { checkPart, checksOf } from '../support/stored-samples/samples.ts';
 
-for (const commit of readdirSync(SAMPLES)) {
-  const folder = join(SAMPLES, commit);
-
-  describe(`the data that ${commit} has stored`, () => {
-    for (const part of partsOf(folder).filter(({ isBackup }) => !isBackup)) {
-      for (const check of CHECKS) {
-        it(`opens from ${part.name} ${check.when}`, () => checkPart(folder, part, check));
-      }
+describe('the stored data', () => {
+  for (const { commits, folder, part } of distinctParts().filter(({ part }) => !part.isBackup)) {
+    for (const check of checksOf(part)) {
+      const name = `${part.name} of ${commits.join(', ')}`;
+      it(`in ${name} opens ${check.when}`, () => checkPart(folder, part, check));
     }
-  });
-}
+  }
+});
