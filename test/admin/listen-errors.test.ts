@@ -18,7 +18,7 @@ describe('listening', () => {
     await using running = await startAdminOnly();
     await using second = await startAdminOnly();
     await second.admin.close();
-    const third = await createAdmin(deps);
+    const third = await createAdmin(deps, 'at-start');
     await assert.rejects(
       third.listen({ host: '127.0.0.1', port: running.port }),
       (error: unknown) => {
@@ -36,7 +36,7 @@ describe('listening', () => {
   });
 
   it('on an address of another machine is reported', async () => {
-    const admin = await createAdmin(deps);
+    const admin = await createAdmin(deps, 'at-start');
     await assert.rejects(
       admin.listen({ host: '192.0.2.1', port: 9088 }),
       /192\.0\.2\.1:9088: not an address of this machine/,

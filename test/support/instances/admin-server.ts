@@ -186,7 +186,7 @@ export async function startAdminOnly({
     isEnforced: (limit) =>
       parts.limits().some(({ name, mode }) => name === limit && mode === 'enforce'),
   });
-  const admin = await createAdmin({ history, ...parts });
+  const admin = await createAdmin({ history, ...parts }, 'on-first-use');
   const { port } = await admin.listen({ host, port: 0 });
   const any = token ?? Object.values(tokens)[0];
   const authorization: Record<string, string> =
