@@ -38,23 +38,32 @@ export async function runProgram(program: Command, exit: (code: number) => never
   // call `print`, which reports write errors.
   for (const stream of [process.stdout, process.stderr]) stream.on('error', () => {});
 
-  const crash = (error: unknown): never => {
-    process.stderr.write(`sluice: internal error: ${describeCrash(error)}\n`);
-    return exit(EXIT_CODE_OF_BUG);
-  };
-  process.on('uncaughtException', crash);
+  process.on('uncaughtException', (error) => crash(error, exit));
+  await runArguments(program, process.argv.slice(2), exit);
+}
 
+/** Runs the command that `args` name, and turns its error into a message and an exit code. */
+export async function runArguments(
+  program: Command,
+  args: readonly string[],
+  exit: (code: number) => never,
+): Promise<void> {
   try {
-    const words = withHelpAsFlag(process.argv.slice(2));
+    const words = withHelpAsFlag(args);
     checkCommandName(program, words[0]);
     checkCommandIsFirst(program, words);
     await program.parseAsync(words, { from: 'user' });
   } catch (error) {
     if (error instanceof CommanderError) exit(error.exitCode === 0 ? 0 : EXIT_CODE_OF_USAGE);
-    if (isBug(error)) crash(error);
+    if (isBug(error)) crash(error, exit);
     process.stderr.write(`sluice: ${reasonOf(error)}\n`);
     exit(error instanceof SluiceError ? error.exitCode : EXIT_CODE_OF_BUG);
   }
+}
+
+function crash(error: unknown, exit: (code: number) => never): never {
+  process.stderr.write(`sluice: internal error: ${describeCrash(error)}\n`);
+  return exit(EXIT_CODE_OF_BUG);
 }
 
 /**

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { ListedCustomer } from '../../src/cli/customer-lookup.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { startTeamShop } from '../support/instances/team-shop.ts';
 
 const TOKEN = 'a-token-long-enough';
@@ -13,7 +13,7 @@ describe('sluice team', () => {
     const tokens = { billing: { token: TOKEN, may: ['customers'] } };
     await using shop = await startTeamShop({ admin: { listen: '127.0.0.1:0', tokens } });
     const run = (...args: readonly string[]) =>
-      runSluice(['team', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`], {
+      runInProcess(['team', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`], {
         env: { SLUICE_ADMIN_TOKEN: TOKEN },
       });
     const addKey = (key: string, fields: object) =>
@@ -61,7 +61,7 @@ describe('sluice team', () => {
       [['acme', '--clear', 'team'], /use one of label, plan, first-day/],
       [['', '--plan', 'pro'], /name of the team is empty/],
     ] as const) {
-      const { code, stderr } = await runSluice(['team', 'set', ...args]);
+      const { code, stderr } = await runInProcess(['team', 'set', ...args]);
       assert.equal(code, 2);
       assert.match(stderr, cause);
     }
@@ -75,7 +75,7 @@ it('sluice customer list shows the plan that a key inherits from its team', asyn
   await shop.admin('PUT', '/v1/customers/b', { label: 'own', team: 'acme', plan: 'max' });
   await shop.admin('PUT', '/v1/customers/c', { label: 'free', team: 'globex' });
   const run = (...args: readonly string[]) =>
-    runSluice(['customer', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]);
+    runInProcess(['customer', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]);
 
   const { stdout } = await run('list');
   assert.match(stdout, / heir +pro \(from team\) +acme /);
