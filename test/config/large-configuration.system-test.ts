@@ -1,6 +1,8 @@
 /**
  * Loading a configuration takes steps in proportion to its size. V8 counts the steps, which changes
  * this process for good, so this is a system test.
+ *
+ * @ownProcess It turns off the optimizing compilers.
  */
 import assert from 'node:assert/strict';
 import { Session } from 'node:inspector/promises';

@@ -1,6 +1,8 @@
 /**
  * What an instance keeps of an outage must count toward the memory for counters, or made-up keys
  * fill the heap. These tests hold the estimates against the heap of their own process.
+ *
+ * @ownProcess It measures the memory of the process.
  */
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';

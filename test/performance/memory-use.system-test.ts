@@ -1,6 +1,8 @@
 /**
  * Bounds the memory that parts of Sluice keep. These tests read the memory of their own process,
  * so they run one after the other, and apart from other tests.
+ *
+ * @ownProcess It measures the memory of the process.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

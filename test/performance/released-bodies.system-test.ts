@@ -3,6 +3,8 @@
  * toward the bound on all connections. These tests measure the buffers of their own process.
  *
  * Clients keep their connections open, and the clock stands still, so no timeout frees a body.
+ *
+ * @ownProcess It measures the memory of the process.
  */
 import assert from 'node:assert/strict';
 import type { Socket } from 'node:net';

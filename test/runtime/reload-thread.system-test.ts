@@ -1,3 +1,8 @@
+/**
+ * A reload does its heavy work outside the main thread.
+ *
+ * @ownProcess It counts the lookups in all maps.
+ */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,19 +1,20 @@
 /**
  * Lets the test files of one folder share a process, which loads and compiles Sluice only once.
  *
- * `node --test` starts a process for each file, so `npm test` passes it one generated file for each
- * folder. The option `--test-isolation=none` cannot do this: it uses one core, and applies the
+ * `node --test` starts a process for each file, so the test scripts pass it one generated file for
+ * each group. The option `--test-isolation=none` cannot do this: it uses one core, and applies the
  * top-level hooks of each file to the tests of all files. Here, each file is a suite of its own.
  *
- * A file that changes its process for good, such as with a module hook, must be a system test.
+ * A file that measures its process, or changes it permanently, has the tag `@ownProcess` with its
+ * reason in its first comment.
  */
-import { globSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { globSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Times } from './file-times.ts';
 import { printTimes, readTimes } from './file-times.ts';
 
-/** The folder of the generated files, which the script `test` of package.json runs. */
+/** The folder of the generated files, which has a subfolder for each kind of tests. */
 export const GROUPS = '.cache/test-groups';
 
 /** The tests of Sluice are in `test/`, and those of a tool are in the tool's folder. */
@@ -22,27 +23,62 @@ export const TEST_FOLDERS = '{test,tools/*/test}';
 /** These folders would keep one core busy long after the others, so each subfolder is a group. */
 const LARGE_FOLDERS = ['test/extensions', 'test/extensions/peers', 'test/sharing'];
 
-/** Writes a file for each group of the `*.test.ts` files below the folder `project`. */
-export function writeGroups(project: string): void {
-  const folder = join(project, GROUPS);
+/** System tests take long, so larger groups would leave a core idle at the end of the run. */
+const KINDS = {
+  test: { suffix: '.test.ts', maxFiles: Number.POSITIVE_INFINITY },
+  system: { suffix: '.system-test.ts', maxFiles: 6 },
+};
+
+export type GroupedKind = keyof typeof KINDS;
+
+const OWN_PROCESS = /^ \* @ownProcess /m;
+
+interface Group {
+  readonly name: string;
+  readonly files: readonly string[];
+}
+
+/** Writes a file for each group of the tests of this kind below the folder `project`. */
+export function writeGroups(project: string, kind: GroupedKind): void {
+  const folder = join(project, GROUPS, kind);
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
 
-  const files = globSync(`${TEST_FOLDERS}/**/*.test.ts`, { cwd: project }).sort();
-  // The runner starts files in the order of their names. If small groups come last, no core idles.
-  const groups = [...Map.groupBy(files, groupOf)].sort(([, a], [, b]) => b.length - a.length);
-
-  for (const [index, [name, members]] of groups.entries()) {
+  for (const [index, { name, files }] of groupsOf(project, kind).entries()) {
     const fileName = `${String(index).padStart(3, '0')}-${name.replaceAll('/', '-')}.mjs`;
     const source =
       `import { describeGroup } from ${JSON.stringify(import.meta.url)};\n` +
-      `describeGroup(${JSON.stringify(name)}, ${JSON.stringify(members)});\n`;
+      `describeGroup(${JSON.stringify(name)}, ${JSON.stringify(files)});\n`;
     writeFileSync(join(folder, fileName), source);
   }
 }
 
-/** Returns the name of the group of a file, such as `test/limiter`. */
-function groupOf(file: string): string {
+/** Returns the groups in the order of their start. If small groups come last, no core idles. */
+function groupsOf(project: string, kind: GroupedKind): Group[] {
+  const { suffix, maxFiles } = KINDS[kind];
+  const files = globSync(`${TEST_FOLDERS}/**/*${suffix}`, { cwd: project }).sort();
+  const alone = files.filter((file) => OWN_PROCESS.test(readFileSync(join(project, file), 'utf8')));
+  const others = files.filter((file) => !alone.includes(file));
+
+  const shared = [...Map.groupBy(others, folderOf)]
+    .flatMap(([name, members]) => split({ name, files: members }, maxFiles))
+    .sort((a, b) => b.files.length - a.files.length);
+  return [...alone.map((file) => ({ name: file, files: [file] })), ...shared];
+}
+
+/** Deals out the files, so that slow files with similar names get into different groups. */
+function split(group: Group, maxFiles: number): Group[] {
+  const count = Math.ceil(group.files.length / maxFiles);
+  if (count <= 1) return [group];
+
+  return Array.from({ length: count }, (_, part) => ({
+    name: `${group.name}#${part + 1}`,
+    files: group.files.filter((_file, index) => index % count === part),
+  }));
+}
+
+/** Returns the folder whose files share processes with this file, such as `test/limiter`. */
+function folderOf(file: string): string {
   const folders = file.split(sep).slice(0, -1);
   let depth = 2;
   while (depth < folders.length && LARGE_FOLDERS.includes(folders.slice(0, depth).join('/'))) {

@@ -4,6 +4,7 @@ import { relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { isMainThread } from 'node:worker_threads';
 import '../../test/support/inputs/random-runs.ts';
+import type { TestKind } from '../../test/support/servers/servers.ts';
 import { printTimes } from './file-times.ts';
 import { GROUPS } from './groups.ts';
 import { installIdleClock } from './install-idle-clock.ts';
@@ -20,13 +21,17 @@ if (isTestFile) {
   process.env['NODE_COMPILE_CACHE'] ??= COMPILE_CACHE;
   enableCompileCache();
 
-  startWatchdog();
-  skipTestsWithoutServers();
-
   const file = relative('.', process.argv[1] ?? '.');
-  const isGroup = file.startsWith(GROUPS);
-  if (isGroup || file.endsWith('.test.ts')) installIdleClock();
+  const kind = kindOf(file);
+  startWatchdog();
+  skipTestsWithoutServers(kind);
+  if (kind === 'test') installIdleClock();
 
   // A group prints the times of each of its files instead.
-  if (!isGroup) process.on('exit', () => printTimes(file));
+  if (!file.startsWith(GROUPS)) process.on('exit', () => printTimes(file));
+}
+
+function kindOf(file: string): TestKind {
+  if (file.startsWith(`${GROUPS}/test/`) || file.endsWith('.test.ts')) return 'test';
+  return file.endsWith('.long-test.ts') ? 'long' : 'system';
 }

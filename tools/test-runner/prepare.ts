@@ -1,6 +1,6 @@
 /**
  * Installs the servers for the tests if possible, and says how to install those that are still
- * missing. Writes the groups of `npm test`. The test scripts run it first.
+ * missing. Writes the groups of the tests. The test scripts run it first.
  */
 import { mkdirSync } from 'node:fs';
 import { program } from 'commander';
@@ -24,7 +24,7 @@ function kindOfTests(): TestKind {
 const kind = kindOfTests();
 // The runner does not create the folder of `.cache/failed-tests.txt`.
 mkdirSync('.cache', { recursive: true });
-if (kind === 'test') writeGroups('.');
+if (kind !== 'long') writeGroups('.', kind);
 
 const missing = installServers(serversFor(kind));
 const required = missing.filter((name) => !mayBeMissing(name));

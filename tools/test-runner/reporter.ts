@@ -3,7 +3,7 @@
  * the reasons for skips, and the last output of each process that has crashed or leaked. A failed
  * test is also printed immediately, with its error, so that an interrupted run does not lose it.
  *
- * `npm test` gets a line for each finished folder instead of the tests that pass or are skipped.
+ * A run of groups gets a line for each group instead of the tests that pass or are skipped.
  * Node's reporter `dot` has no summary, and hides what a file prints, such as why it has crashed.
  */
 import { Readable } from 'node:stream';
@@ -15,7 +15,7 @@ import { FileTimes, reportsTimes } from './file-times.ts';
 import { GROUPS } from './groups.ts';
 import { Skips } from './skips.ts';
 
-/** `npm test` has hundreds of files, so it lists only the slowest ones outside of CI. */
+/** A run of groups has hundreds of files, so it lists only the slowest ones outside of CI. */
 const MAX_LISTED_FILES = process.env['CI'] === undefined ? 10 : Number.POSITIVE_INFINITY;
 
 /** These types of failure only follow from the failure of another test or suite. */

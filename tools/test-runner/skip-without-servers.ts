@@ -35,8 +35,8 @@ export function wasInterrupted(): boolean {
 }
 
 /** Must be called before the first `import` of `node:test`, which copies its exports. */
-export function skipTestsWithoutServers(): void {
-  if (!missingServers(serversFor(kindOf(process.argv[1] ?? ''))).some(mayBeMissing)) return;
+export function skipTestsWithoutServers(kind: TestKind): void {
+  if (!missingServers(serversFor(kind)).some(mayBeMissing)) return;
 
   const nodeTest = process.getBuiltinModule('node:test');
   Object.assign(nodeTest, {
@@ -48,11 +48,6 @@ export function skipTestsWithoutServers(): void {
     after: wrapBodies(nodeTest.after, asCleanup),
     afterEach: wrapBodies(nodeTest.afterEach, asCleanup),
   });
-}
-
-function kindOf(testFile: string): TestKind {
-  if (testFile.endsWith('.long-test.ts')) return 'long';
-  return testFile.endsWith('-test.ts') ? 'system' : 'test';
 }
 
 /** Returns a function like `declare` that wraps the function among its arguments. */

@@ -1,3 +1,8 @@
+/**
+ * An HTTP/2 connection to an upstream runs out of stream numbers.
+ *
+ * @ownProcess Its module hook must see Sluice load.
+ */
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http2';
 import { registerHooks } from 'node:module';

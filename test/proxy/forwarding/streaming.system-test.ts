@@ -1,6 +1,8 @@
 /**
  * Bounds the resident memory during large transfers. The test has a process of its own, because
  * memory that earlier tests have freed would hide the growth.
+ *
+ * @ownProcess It measures the memory of the process.
  */
 import assert from 'node:assert/strict';
 import { request as httpRequest } from 'node:http';

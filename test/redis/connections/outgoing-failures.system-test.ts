@@ -2,6 +2,8 @@
  * No failure of an outgoing connection ends the process. Each dependency is a real server behind a
  * TLS front, which fails at each step of connecting. The instances run in this process, so an error
  * without a listener fails the test.
+ *
+ * @ownProcess It replaces the trusted certificate authorities.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';

@@ -23,8 +23,8 @@ const FAILS = `
   });
 `;
 
-/** The reporter recognizes `npm test` by the folder of its files. */
-const FOLDERS = { 'npm test': GROUPS, 'npm run test:system': 'test' };
+/** The reporter recognizes groups by the folder of their files. */
+const FOLDERS = { 'npm test': GROUPS, 'npm run test:files': 'test' };
 
 for (const [script, folder] of Object.entries(FOLDERS)) {
   it(`${script} prints the name and the error of a failed test immediately`, async () => {
