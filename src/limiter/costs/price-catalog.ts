@@ -169,9 +169,8 @@ function listPricesOf(
       : catalogUnitsOf(usageOf(work.tokens, extras), name, options);
     if (units === undefined) return undefined;
 
-    const lacksPrice =
-      otherTools > 0 || !covers(model, listed, extras) || !isNamedModel || !countsAllUnits;
-    return { units, lacksPrice };
+    const isCovered = otherTools === 0 && countsAllUnits && covers(model, listed, extras);
+    return { units, lacksPrice: !isCovered || !isNamedModel || differsOnVertex(model, extras) };
   };
   return { pricesAt: textPrices, billOf };
 }
@@ -192,6 +191,14 @@ function covers({ id }: ModelInfo, listed: ModelPrice, extras: Extras): boolean 
   const pricesImages = 'output_image_mtok' in listed || id.includes('image');
   if ('output_image_tokens' in extras && !pricesImages) return false;
   return NEEDED_PRICES.every(([unit, price]) => !(unit in extras) || price in listed);
+}
+
+/**
+ * Since December 2026, the Gemini API bills two names at the prices of newer models, and Vertex AI
+ * does not. The catalog has only the prices of the Gemini API.
+ */
+function differsOnVertex({ id }: ModelInfo, extras: Extras): boolean {
+  return id === 'gemini-2.5-pro' || (id === 'gemini-2.5-flash' && 'input_audio_tokens' in extras);
 }
 
 type ListedPrice = NonNullable<ModelPrice[string]>;

@@ -212,6 +212,11 @@ const BILLS: Record<string, [Call, Bill]> = {
     }),
     [500 + 5_000 + 400 + 3_000, 0, 0],
   ],
+  'a model that has another price on Vertex AI': [gemini('gemini-2.5-pro', {}), [22_500, 0, 1]],
+  'sound that has another price on Vertex AI': [
+    gemini('gemini-2.5-flash', { promptTokensDetails: [{ modality: 'AUDIO', tokenCount: 9_000 }] }),
+    [5_500, 0, 1],
+  ],
   'a model that also has a price by the minute': [
     billed({ prompt_audio_seconds: 60 }, 'voxtral-small-2507'),
     [130, 0, 1],
