@@ -29,10 +29,11 @@ jobs:
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
           tag=$(git for-each-ref --merged HEAD --no-contains HEAD --sort=-version:refname \
             --count=1 --format='%(refname:lstrip=2)' 'refs/tags/v[0-9]*')
-          echo "Previous release: ${tag:-none}"
+          # Version 0.2.0 has no tag.
+          tag=${tag:-62ab0cc77}
+          echo "Previous release: $tag"
           echo "tag=$tag" >> "$GITHUB_OUTPUT"
       - name: Upgrade from the previous release, and roll back
-        if: steps.previous.outputs.tag != ''
         env:
           TAG: ${{ steps.previous.outputs.tag }}
         run: |
