@@ -69,7 +69,7 @@ describe('an unknown query parameter', () => {
   });
 
   it('is ignored by a GET route whose schema allows additional properties', async () => {
-    await using app = await createServer(adminStandIns());
+    await using app = await createServer(adminStandIns(), 'at-start');
     const querystring = Type.Object({}, { additionalProperties: true });
     app.get('/open', { schema: { querystring } }, () => ({}));
     const { port } = new URL(await app.listen({ host: '127.0.0.1', port: 0 }));

@@ -174,6 +174,9 @@ export function adminStandIns({
   };
 }
 
+/** All listeners have the same document, and building it takes longer than starting a listener. */
+let openApi: unknown;
+
 export async function startAdminOnly({
   host = LOOPBACK.host,
   ...options
@@ -191,9 +194,8 @@ export async function startAdminOnly({
   const any = token ?? Object.values(tokens)[0];
   const authorization: Record<string, string> =
     any === undefined ? {} : { authorization: `Bearer ${any}` };
-  const document = (
-    await request({ port, path: '/openapi.json', headers: authorization })
-  ).json() as OpenApi;
+  openApi ??= (await request({ port, path: '/openapi.json', headers: authorization })).json();
+  const document = openApi as OpenApi;
   return {
     port,
     admin,

@@ -1,5 +1,6 @@
 /** Runs commands of `sluice` inside the test process, for a tenth of the CPU time of a process. */
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { Readable } from 'node:stream';
 import manifest from '../../../package.json' with { type: 'json' };
 import { commandLine } from '../../../src/cli/command-line.ts';
 import type { Exit } from '../../../src/cli/flags.ts';
@@ -8,15 +9,22 @@ import type { ChildProcessOptions, CommandResult } from './gateway-process.ts';
 
 /** What a command has in place of a process of its own. */
 interface Surroundings {
+  readonly argv: readonly string[];
   readonly env: NodeJS.ProcessEnv;
+  readonly stdin: Readable;
   readonly output: { stdout: string; stderr: string };
 }
 
 /** Commands may run at the same time, and the test runner writes to the same streams. */
 const current = new AsyncLocalStorage<Surroundings>();
 
-const ownEnv = process.env;
-Object.defineProperty(process, 'env', { get: () => current.getStore()?.env ?? ownEnv });
+for (const name of ['argv', 'env', 'stdin'] as const) {
+  // Node.js opens standard input in a getter, on its first use.
+  const { get, value } = Object.getOwnPropertyDescriptor(process, name) ?? {};
+  Object.defineProperty(process, name, {
+    get: () => current.getStore()?.[name] ?? value ?? get?.call(process),
+  });
+}
 
 for (const name of ['stdout', 'stderr'] as const) {
   const stream = process[name];
@@ -33,13 +41,13 @@ for (const name of ['stdout', 'stderr'] as const) {
 }
 
 /**
- * Runs `sluice ARGS` until it exits. Use `runSluice` instead for `run`, and if a test needs signals,
- * standard input or another working directory. Each command also keeps one test with `runSluice`,
- * which runs the bundle.
+ * Runs `sluice ARGS` until it exits. Use `runSluice` instead for `run`, and if a test needs
+ * signals, options of Node.js or another working directory. Each command also keeps one test with
+ * `runSluice`, which runs the bundle.
  */
 export function runInProcess(
   args: readonly string[],
-  { env }: Pick<ChildProcessOptions, 'env'> = {},
+  { env, input = '' }: Pick<ChildProcessOptions, 'env'> & { readonly input?: string } = {},
 ): Promise<CommandResult> {
   const output = { stdout: '', stderr: '' };
   const { promise, resolve, reject } = Promise.withResolvers<CommandResult>();
@@ -47,6 +55,12 @@ export function runInProcess(
   const exit = ((code: number) => resolve({ code, ...output })) as Exit;
   const run = () => runArguments(commandLine(manifest.version, exit), args, exit);
 
-  current.run({ env: { ...ownEnv, ...env }, output }, run).then(() => exit(0), reject);
+  const surroundings = {
+    argv: [process.execPath, 'sluice', ...args],
+    env: { ...process.env, ...env },
+    stdin: Readable.from([Buffer.from(input)]),
+    output,
+  };
+  current.run(surroundings, run).then(() => exit(0), reject);
   return promise;
 }

@@ -142,16 +142,21 @@ function fromPypi(...specs: string[]): (target: string) => boolean {
 function installRatelimit(target: string): boolean {
   stderr.write("compiling Envoy's rate limit service, which can take minutes\n");
   const version = 'v1.4.1-0.20260122083618-3fb702589d36';
-  const args = ['install', `github.com/envoyproxy/ratelimit/src/service_cmd@${version}`];
-  if (!run('go', args, { GOBIN: target })) return false;
+  if (!goInstall(`github.com/envoyproxy/ratelimit/src/service_cmd@${version}`, target))
+    return false;
   renameSync(join(target, 'service_cmd'), join(target, 'ratelimit'));
   return true;
 }
 
 /** This version has no go.mod, so it gets the latest dependencies, which need a current Go. */
 function installH2spec(target: string): boolean {
-  const module = 'github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible';
-  return run('go', ['install', module], { GOBIN: target });
+  return goInstall('github.com/summerwind/h2spec/cmd/h2spec@v2.2.1+incompatible', target);
+}
+
+/** Without debug information and with fewer collections, Go builds the same code more quickly. */
+function goInstall(module: string, target: string): boolean {
+  const args = ['install', '-gcflags=all=-dwarf=false', '-ldflags=-w', module];
+  return run('go', args, { GOBIN: target, GOGC: '400' });
 }
 
 function installHelm(): void {
