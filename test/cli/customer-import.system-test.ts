@@ -12,7 +12,8 @@ import { Records } from '../../src/customers/records/records.ts';
 import { request } from '../support/clients/http.ts';
 import { startAdminOnly } from '../support/instances/admin-server.ts';
 import { logLines } from '../support/instances/app.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
 import { startTeamShop } from '../support/instances/team-shop.ts';
 import { inTerminal } from '../support/instances/terminal.ts';
@@ -24,7 +25,7 @@ import { PATIENCE } from '../support/time/patience.ts';
 
 function customer(adminPort: number, args: readonly string[], input?: string) {
   const flags = ['--admin', `127.0.0.1:${adminPort}`];
-  return runSluice(['customer', ...args, ...flags], input === undefined ? {} : { input });
+  return runInProcess(['customer', ...args, ...flags], input === undefined ? {} : { input });
 }
 
 async function start(config: object = SHOP) {
@@ -84,6 +85,9 @@ describe('sluice customer import', () => {
     const served = await request({ port: a.app.port, headers: { 'x-api-key': 'secret+/%41==' } });
     assert.match(String(served.header('ratelimit-policy')), /q=1500/);
 
+    await eventually('the other instance has the keys', async () => {
+      return (await b.statusOf('secret-2')) === 200;
+    });
     const update = 'key,plan,expires\nsecret-2,,2999-01-31\nsecret-3,,\n';
     assert.equal(
       (await b.importFile(update, '--dry-run')).stdout,

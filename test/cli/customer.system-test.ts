@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
 import { inTerminal } from '../support/instances/terminal.ts';
 import { freePort } from '../support/machine/free-port.ts';
@@ -21,9 +21,9 @@ async function start() {
   return {
     ...instance,
     flags,
-    run: (...args: readonly string[]) => runSluice(['customer', ...args, ...flags], { env }),
+    run: (...args: readonly string[]) => runInProcess(['customer', ...args, ...flags], { env }),
     add: (input: string, ...args: readonly string[]) =>
-      runSluice(['customer', 'add', ...args, ...flags], { env, input }),
+      runInProcess(['customer', 'add', ...args, ...flags], { env, input }),
   };
 }
 
@@ -42,7 +42,7 @@ describe('sluice customer', () => {
   it('warns of the customers in its list that are blocked', async () => {
     await using shop = await startShop();
     const list = () =>
-      runSluice(['customer', 'list', '--admin', `127.0.0.1:${shop.app.adminPort}`]);
+      runInProcess(['customer', 'list', '--admin', `127.0.0.1:${shop.app.adminPort}`]);
     await shop.admin('PUT', '/v1/customers/a', { label: 'ACME Corp' });
     await shop.admin('PUT', '/v1/customers/b', { label: 'Globex' });
     await shop.admin('PUT', '/v1/blocked/192.0.2.7', {});
@@ -152,8 +152,8 @@ describe('sluice customer', () => {
   });
 
   it('prints its help without a subcommand, and after the word help', async () => {
-    assert.match((await runSluice(['customer'])).stderr, /^ {2}remove /m);
-    assert.match((await runSluice(['help', 'customer', 'set'])).stdout, /--clear <field>/);
+    assert.match((await runInProcess(['customer'])).stderr, /^ {2}remove /m);
+    assert.match((await runInProcess(['help', 'customer', 'set'])).stdout, /--clear <field>/);
   });
 
   it('does not report an empty list before the records are loaded', async () => {
@@ -161,7 +161,7 @@ describe('sluice customer', () => {
     await using instance = await startShop({ ...SHOP, redis });
     const admin = `127.0.0.1:${instance.app.adminPort}`;
 
-    const { code, stdout, stderr } = await runSluice(['customer', 'list', '--admin', admin]);
+    const { code, stdout, stderr } = await runInProcess(['customer', 'list', '--admin', admin]);
 
     assert.deepEqual([code, stdout], [1, '']);
     assert.match(stderr, /has not loaded its records/);
@@ -173,7 +173,7 @@ describe('sluice customer', () => {
     const admin = `127.0.0.1:${instance.app.adminPort}`;
 
     const id = 'credential=sha256=ungWv48Bz-pBQUDeXa4iIw';
-    const { stderr } = await runSluice(['customer', 'remove', id, '--admin', admin]);
+    const { stderr } = await runInProcess(['customer', 'remove', id, '--admin', admin]);
 
     assert.match(stderr, /responded with 503/);
     assert.doesNotMatch(stderr, /has not loaded its records/);

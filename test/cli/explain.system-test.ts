@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import type { ExplainFlags } from '../../src/cli/explain.ts';
 import { explainCommand } from '../../src/cli/explain.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import type { Issuer } from '../support/stand-ins/issuer.ts';
@@ -13,9 +14,9 @@ import { startIssuer } from '../support/stand-ins/issuer.ts';
 const env = { SLUICE_ADMIN_TOKEN: 'a-token-long-enough', SLUICE_REDIS_URL: 'redis://127.0.0.1:1' };
 const API_KEYS = 'config/examples/api-keys.yaml';
 
-describe('sluice explain', { concurrency: 3 }, () => {
+describe('sluice explain', () => {
   const explain = (...args: string[]) =>
-    runSluice(['explain', '--config', API_KEYS, ...args], { env });
+    runInProcess(['explain', '--config', API_KEYS, ...args], { env });
 
   it('shows route, limits, keys and policies of a request', async () => {
     const { code, stdout, stderr } = await explain(
@@ -64,8 +65,9 @@ describe('sluice explain', { concurrency: 3 }, () => {
         `routes: [{ respond: {}, limits: [all] }], limits: ${limits} }`,
     );
     const from = async (client: string) => {
-      return (await runSluice(['explain', '--config', config, '--client-ip', client, 'http://a/']))
-        .stdout;
+      return (
+        await runInProcess(['explain', '--config', config, '--client-ip', client, 'http://a/'])
+      ).stdout;
     };
     assert.match(await from('10.0.0.1'), /^response {2}403 This client is blocked\.$/m);
     assert.match(await from('10.0.0.2'), /does not apply: the client is exempt/);
@@ -103,7 +105,12 @@ describe('sluice explain', { concurrency: 3 }, () => {
     const folder = temporaryFolder('explain');
     const file = join(folder, 'sluice.yaml');
     writeFileSync(file, JSON.stringify(config));
-    const { stdout, stderr } = await runSluice(['explain', '--config', file, 'http://localhost/']);
+    const { stdout, stderr } = await runInProcess([
+      'explain',
+      '--config',
+      file,
+      'http://localhost/',
+    ]);
     assert.equal(stderr, '');
     assert.deepEqual(
       Array.from(stdout.matchAll(/^limit {5}\S+ \((\S+),/gm), ([, sharing]) => sharing),
@@ -138,7 +145,7 @@ describe('sluice explain', { concurrency: 3 }, () => {
   }
 
   it('reports errors in the file', async () => {
-    const { code, stderr } = await runSluice([
+    const { code, stderr } = await runInProcess([
       'explain',
       '-c',
       'test/config/invalid/bad-rate.yaml',
@@ -160,7 +167,7 @@ describe('sluice explain with a JWT', () => {
     };
     writeFileSync(config, JSON.stringify(settings));
     const header = `authorization: Bearer ${token}`;
-    return runSluice(['explain', '--config', config, '-H', header, 'http://a/']);
+    return runInProcess(['explain', '--config', config, '-H', header, 'http://a/']);
   }
 
   it('tells valid, expired, forged and blocked tokens apart', async () => {

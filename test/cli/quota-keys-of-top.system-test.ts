@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { startShop } from '../support/instances/shop.ts';
 
 const LOGIN_KEY = ['ip', 'body:username|ip'];
@@ -32,7 +32,7 @@ async function startWithDenial(limit: object) {
   assert.deepEqual([await send(), await send()], [200, 429]);
 
   const run = (...args: readonly string[]) =>
-    runSluice([...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]);
+    runInProcess([...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]);
   return { ...shop, send, run };
 }
 
@@ -48,7 +48,7 @@ const LIMITS: Readonly<Record<string, object>> = {
   'a name that is cut': { key: 'header:x-tenant', showKey: ['header:x-tenant'] },
 };
 
-describe('sluice quota shows and resets the key that sluice top prints', { concurrency: 2 }, () => {
+describe('sluice quota shows and resets the key that sluice top prints', () => {
   for (const [title, limit] of Object.entries(LIMITS)) {
     it(`for ${title}`, async () => {
       await using shop = await startWithDenial(limit);

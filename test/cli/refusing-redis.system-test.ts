@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { eventually } from '../support/time/eventually.ts';
 import { PATIENCE } from '../support/time/patience.ts';
+import { startInstance } from './status.ts';
 
 const FULL = ['maxmemory', '1'] as const;
 const WITHOUT_REPLICAS = ['min-replicas-to-write', '1'] as const;
@@ -17,17 +18,15 @@ const WARNING = /^warning: the stored counters of per-key do not decide .*onFail
 async function start(workers = 1, settings: object = {}) {
   const redis = await startRedis();
   await redis.cli('ACL', 'SETUSER', 'sluice', 'on', '>a-password', '~*', '+@all');
-  const gateway = await startAsChildProcess({
-    config: {
-      workers,
-      redis: { url: redis.url, username: 'sluice', password: 'a-password', timeout: PATIENCE },
-      routes: [{ respond: {}, limits: ['per-key'] }],
-      limits: { 'per-key': { key: 'header:x-api-key', rate: '2/1h' } },
-      ...settings,
-    },
+  const gateway = await startInstance({
+    workers,
+    redis: { url: redis.url, username: 'sluice', password: 'a-password', timeout: PATIENCE },
+    routes: [{ respond: {}, limits: ['per-key'] }],
+    limits: { 'per-key': { key: 'header:x-api-key', rate: '2/1h' } },
+    ...settings,
   });
   const run = (...args: readonly string[]) =>
-    runSluice([...args, '--admin', `127.0.0.1:${gateway.adminPort}`]);
+    runInProcess([...args, '--admin', `127.0.0.1:${gateway.adminPort}`]);
   const send = async (key = 'secret'): Promise<number> =>
     (await request({ port: gateway.port, headers: { 'x-api-key': key } })).status;
 

@@ -7,7 +7,8 @@ import { describe, it } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import type { ReplayResult } from '../../src/extensions/replay/replay.ts';
 import { ROOT } from '../support/docs/markdown.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
+import { MAIN_FILE, runSluice } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { PATIENCE_MS } from '../support/time/patience.ts';
 
@@ -33,7 +34,7 @@ function steady(count: number): string[] {
 
 /** Runs a script in which `replay` is the command with `--json` and a limit of 20/1m. */
 function replayInShell(script: string): ReplayResult {
-  const replay = 'replay() { "$0" src/main.ts replay --json --limit 20/1m "$@"; }';
+  const replay = `replay() { "$0" "${MAIN_FILE}" replay --json --limit 20/1m "$@"; }`;
   const { status, stdout, stderr } = spawnSync(
     'sh',
     ['-c', `${replay}; ${script}`, process.execPath],
@@ -64,7 +65,7 @@ describe('several logs', { skip: process.platform === 'win32' }, () => {
       save(`second-${client}.log`, Array(4).fill(line(0, client, { time: FROM / 1_000 }))),
     );
 
-    const { stdout } = await runSluice(['replay', '--limit', '3/500ms', ...logs]);
+    const { stdout } = await runInProcess(['replay', '--limit', '3/500ms', ...logs]);
 
     assert.match(stdout, /: 0 of 8 requests throttled/);
   });
@@ -144,9 +145,9 @@ describe('a log that is out of order', () => {
       ...lines.filter((_, i) => i % 16 === 0),
     ]);
 
-    const text = await runSluice(['replay', '--limit', '20/1m', log]);
-    const json = await runSluice(['replay', '--limit', '20/1m', '--json', log]);
-    const suggested = await runSluice(['suggest', log]);
+    const text = await runInProcess(['replay', '--limit', '20/1m', log]);
+    const json = await runInProcess(['replay', '--limit', '20/1m', '--json', log]);
+    const suggested = await runInProcess(['suggest', log]);
 
     assert.match(text.stdout, WARNING);
     assert.match(json.stderr, new RegExp(WARNING, 'm'));
@@ -160,7 +161,7 @@ describe('a log that is out of order', () => {
     );
     const log = save('long.log', [...lines.slice(300), ...lines.slice(0, 300)]);
 
-    const { stdout } = await runSluice(['replay', '--limit', '20/1m', log]);
+    const { stdout } = await runInProcess(['replay', '--limit', '20/1m', log]);
 
     const late = /; ([\d,]+) of them too late/.exec(stdout)?.[1] ?? '';
     assert.ok(Number(late.replace(',', '')) > 640, stdout);
@@ -189,8 +190,8 @@ describe('a limit per API key', () => {
     it(`is proposed for the tenants, if the field is ${name} for anonymous requests`, async () => {
       const log = save(`${name}.log`, tenantsAmongVisitors(fields));
 
-      const suggested = await runSluice(['suggest', '--key', KEY, log]);
-      const replayed = await runSluice(['replay', '--config', config, log]);
+      const suggested = await runInProcess(['suggest', '--key', KEY, log]);
+      const replayed = await runInProcess(['replay', '--config', config, log]);
 
       assert.match(suggested.stdout, /^Each value of header:x-api-key .* 3,000 requests without/m);
       assert.match(suggested.stdout, /^ {2}100\/1m +0 +0 % +0$/m);
@@ -209,7 +210,7 @@ describe('a limit per API key', () => {
       JSON.stringify({ ...request, msec: 1_800_000_000 + i, http_x_tenant: tenant }),
     );
 
-    const { stdout } = await runSluice(['replay', '--config', file, save('tenants.log', lines)]);
+    const { stdout } = await runInProcess(['replay', '--config', file, save('tenants.log', lines)]);
     assert.match(stdout, /^\S+: 2 requests from/);
   });
 
@@ -222,8 +223,8 @@ describe('a limit per API key', () => {
       const lines = Array.from({ length: 100 }, (_, i) => line(i * 1_000, i, fieldsOf(i)));
       const log = save(`${name}.log`, lines);
 
-      const suggested = await runSluice(['suggest', '--key', KEY, log]);
-      const replayed = await runSluice(['replay', '--config', config, log]);
+      const suggested = await runInProcess(['suggest', '--key', KEY, log]);
+      const replayed = await runInProcess(['replay', '--config', config, log]);
 
       assert.match(replayed.stdout, /^warning: the log lacks the key .*x-api-key.* shadow mode/);
       assert.match(suggested.stderr, /^sluice: the log lacks the key .*x-api-key.* shadow mode/);
@@ -232,7 +233,7 @@ describe('a limit per API key', () => {
   }
 
   it('is not what suggest proposes by default, and suggest says so', async () => {
-    const { stdout } = await runSluice(['suggest', save('default.log', steady(1_500))]);
+    const { stdout } = await runInProcess(['suggest', save('default.log', steady(1_500))]);
 
     assert.match(stdout, /^Each IP address counts as one client/m);
   });

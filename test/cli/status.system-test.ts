@@ -7,14 +7,16 @@ import manifest from '../../package.json' with { type: 'json' };
 import { verdictOf } from '../../src/extensions/dashboard/status/rules/verdict.ts';
 import { request } from '../support/clients/http.ts';
 import { startAdminOnly } from '../support/instances/admin-server.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { startInProcess } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 import { eventually } from '../support/time/eventually.ts';
-import { CONFIG, status, statusWith, TOKEN } from './status.ts';
+import { CONFIG, startInstance, status, statusWith, TOKEN } from './status.ts';
 
 function startJsonServer(body: unknown, statusCode = 200) {
   return startUpstream((_request, response) => {
@@ -55,7 +57,7 @@ describe('sluice status', () => {
         upstreams: { shop: { servers: [`http://127.0.0.1:${await freePort()}`] } },
         routes: [{ upstream: 'shop', limits: ['per-key'] }],
       };
-      await using gateway = await startAsChildProcess({ config });
+      await using gateway = await startInstance(config);
       assert.equal((await statusWith(/^Healthy: 1 upstream/m, gateway)).code, 0);
 
       const [shard] = cluster.nodes;
@@ -77,7 +79,7 @@ describe('sluice status', () => {
   it('does not call Redis healthy if the instance has never reached it', async () => {
     const redis = { cluster: [`redis://127.0.0.1:${await freePort()}`] };
     const config = { ...CONFIG, redis, startupTimeout: 0 };
-    await using gateway = await startAsChildProcess({ config });
+    await using gateway = await startInProcess(config);
 
     const { code, stdout } = await status(gateway.adminPort, '--json');
     const { level, title, healthy } = JSON.parse(stdout);
@@ -87,8 +89,8 @@ describe('sluice status', () => {
   it('adds the traffic of other instances only with --fleet, and says if it cannot', async () => {
     await using redis = await startRedis();
     const config = { ...CONFIG, redis: { url: redis.url } };
-    await using gateway = await startAsChildProcess({ config });
-    await using other = await startAsChildProcess({ config });
+    await using gateway = await startInProcess(config);
+    await using other = await startInProcess(config);
     for (let i = 0; i < 20; i++) await request({ port: other.port, headers: { 'x-key': 'a' } });
 
     const complete = /Throttling.*Healthy: Redis, 2 instances.*2 instances answered, all/s;
@@ -114,7 +116,7 @@ describe('sluice status', () => {
       body: JSON.stringify({ label: 'Globex', plan: 'paid' }),
     });
     assert.ok(added.status < 300, added.text());
-    const quota = () => runSluice(['quota', 'Globex', '--admin', `127.0.0.1:${adminPort}`]);
+    const quota = () => runInProcess(['quota', 'Globex', '--admin', `127.0.0.1:${adminPort}`]);
     assert.match((await status(adminPort)).stdout, /No problems/);
     assert.doesNotMatch((await quota()).stdout, /default rate/);
 
@@ -216,7 +218,7 @@ describe('sluice status while limits are not enforced', { concurrency: true }, (
         (await replica.cli('INFO', 'replication')).includes('master_link_status:up'),
       );
       const redis = { url: replica.url, timeout: '30s' };
-      await using gateway = await startAsChildProcess({ config: { ...CONFIG, workers, redis } });
+      await using gateway = await startInstance({ ...CONFIG, workers, redis });
 
       const { code } = await statusWith(REPLICA_PROBLEM, gateway);
       assert.equal(code, 0);

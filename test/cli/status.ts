@@ -1,7 +1,9 @@
 /** Runs `sluice status` for its tests. */
 import assert from 'node:assert/strict';
+import { startInProcess } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { eventually } from '../support/time/eventually.ts';
 
 export const TOKEN = 'a-token-that-only-reads';
@@ -14,14 +16,23 @@ export const CONFIG = {
   limits: { 'per-key': { key: 'header:x-key', rate: '2/1h' } },
 };
 
+/** Starts an instance. Only workers need a separate process. */
+export function startInstance<Config extends { readonly workers: number }>(config: Config) {
+  return config.workers === 1 ? startInProcess(config) : startAsChildProcess({ config });
+}
+
 /** Runs `sluice status` against an admin port. */
 export function status(port: number, ...flags: readonly string[]) {
   const env = { SLUICE_ADMIN_TOKEN: TOKEN };
-  return runSluice(['status', '--admin', `127.0.0.1:${port}`, ...flags], { env });
+  return runInProcess(['status', '--admin', `127.0.0.1:${port}`, ...flags], { env });
 }
 
 /** Repeats the command until its output matches, and returns that result. */
-export function statusWith(pattern: RegExp, { adminPort }: Gateway, ...flags: readonly string[]) {
+export function statusWith(
+  pattern: RegExp,
+  { adminPort }: Pick<Gateway, 'adminPort'>,
+  ...flags: readonly string[]
+) {
   return eventually(`the status matches ${pattern}`, async () => {
     const result = await status(adminPort, ...flags);
     assert.match(result.stdout, pattern);

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test';
 import type { ListedCustomer } from '../../src/cli/customer-lookup.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { runInProcess } from '../support/instances/command.ts';
+import { runSluice } from '../support/instances/gateway-process.ts';
 import { startTeamShop } from '../support/instances/team-shop.ts';
 
 const TOKEN = 'a-token-long-enough';
@@ -12,14 +13,14 @@ describe('sluice team', () => {
   it('creates a team, says where a change does not apply, lists and removes it', async () => {
     const tokens = { billing: { token: TOKEN, may: ['customers'] } };
     await using shop = await startTeamShop({ admin: { listen: '127.0.0.1:0', tokens } });
-    const run = (...args: readonly string[]) =>
-      runInProcess(['team', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`], {
-        env: { SLUICE_ADMIN_TOKEN: TOKEN },
-      });
+    const admin = ['--admin', `127.0.0.1:${shop.app.adminPort}`];
+    const env = { SLUICE_ADMIN_TOKEN: TOKEN };
+    const run = (...args: readonly string[]) => runInProcess(['team', ...args, ...admin], { env });
     const addKey = (key: string, fields: object) =>
       shop.admin('PUT', `/v1/customers/${key}`, fields, { authorization: `Bearer ${TOKEN}` });
 
-    assert.deepEqual(await run('set', 'acme', '--label', 'ACME Corp'), {
+    const create = ['team', 'set', 'acme', '--label', 'ACME Corp', ...admin];
+    assert.deepEqual(await runSluice(create, { env }), {
       code: 0,
       stdout: 'added team acme (ACME Corp)\nno key is in this team yet\n',
       stderr: '',
