@@ -7,6 +7,7 @@ import { it } from 'node:test';
 import { DAY_MS } from '../../src/base/units.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import type { CommandResult } from '../support/instances/gateway-process.ts';
 import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -35,7 +36,7 @@ function run(
   { adminUrl }: Pick<RunningApp, 'adminUrl'>,
   token = '',
 ): Promise<CommandResult> {
-  return runSluice([command, file, '--admin', adminUrl], { env: { SLUICE_ADMIN_TOKEN: token } });
+  return runInProcess([command, file, '--admin', adminUrl], { env: { SLUICE_ADMIN_TOKEN: token } });
 }
 
 /** Returns the path of a backup with one customer, who has two requests left. */
@@ -197,6 +198,7 @@ it('needs the scope all', async () => {
 
   for (const command of ['restore', 'backup']) {
     assertFails(await run(command, file, target, limited), /responded with 403/);
-    assert.equal((await run(command, file, target, token)).code, 0);
+    const env = { SLUICE_ADMIN_TOKEN: token };
+    assert.equal((await runSluice([command, file, '--admin', target.adminUrl], { env })).code, 0);
   }
 });

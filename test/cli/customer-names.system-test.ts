@@ -4,7 +4,7 @@ import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { startInProcess } from '../support/instances/app.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { SHOP } from '../support/instances/shop.ts';
 
 const TOKEN = 'a-token-long-enough';
@@ -31,7 +31,7 @@ async function start(labels: Readonly<Record<string, string>>) {
   assert.equal(imported.status, 200);
 
   const runAs = (name: string, ...args: readonly string[]) =>
-    runSluice([...args, '--admin', app.adminUrl], {
+    runInProcess([...args, '--admin', app.adminUrl], {
       env: { SLUICE_ADMIN_TOKEN: `${TOKEN}-${name}` },
     });
   return {

@@ -6,6 +6,7 @@ import { after, before, describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -20,7 +21,7 @@ const config = (admin: object, upstream = 'http://127.0.0.1:1'): object => ({
   limits: { l: { key: 'ip', rate: '1000/1m' } },
 });
 
-describe('sluice healthcheck of a running instance', { concurrency: 3 }, () => {
+describe('sluice healthcheck of a running instance', () => {
   let gateway: RunningApp;
   before(async () => {
     gateway = await startInProcess(config({ listen: '0.0.0.0:0', token: 'a-token-long-enough' }));
@@ -37,22 +38,22 @@ describe('sluice healthcheck of a running instance', { concurrency: 3 }, () => {
 
   it('follows PROMETHEUS_ADDR without flags, as the image does for /bin/ratelimit', async () => {
     const env = { USE_PROMETHEUS: 'true', PROMETHEUS_ADDR: `:${gateway.adminPort}` };
-    const { stdout } = await runSluice(['healthcheck'], { env });
+    const { stdout } = await runInProcess(['healthcheck'], { env });
     assert.match(stdout, new RegExp(`^healthy: http://127.0.0.1:${gateway.adminPort}/`));
   });
 
   it('prefers --admin to the variables, and names a variable that is invalid', async () => {
     const env = { PROMETHEUS_ADDR: 'no address' };
     const admin = `127.0.0.1:${gateway.adminPort}`;
-    assert.equal((await runSluice(['healthcheck', '--admin', admin], { env })).code, 0);
-    const { stderr } = await runSluice(['healthcheck'], { env });
+    assert.equal((await runInProcess(['healthcheck', '--admin', admin], { env })).code, 0);
+    const { stderr } = await runInProcess(['healthcheck'], { env });
     assert.match(stderr, /^unhealthy: PROMETHEUS_ADDR: /);
   });
 
   it('asks port 9088, or 9090 with USE_PROMETHEUS', async () => {
     // Another program may use these ports, so only the address in the line is certain.
     const lineWith = async (USE_PROMETHEUS: string): Promise<string> => {
-      const { stdout, stderr } = await runSluice(['healthcheck'], { env: { USE_PROMETHEUS } });
+      const { stdout, stderr } = await runInProcess(['healthcheck'], { env: { USE_PROMETHEUS } });
       return stdout + stderr;
     };
     assert.match(await lineWith('false'), /127\.0\.0\.1:9088\/readyz/);
@@ -60,7 +61,7 @@ describe('sluice healthcheck of a running instance', { concurrency: 3 }, () => {
   });
 });
 
-describe('sluice healthcheck --config', { concurrency: 3 }, () => {
+describe('sluice healthcheck --config', () => {
   const dir = temporaryFolder('healthcheck');
 
   it('reads the address from the file, even if the instance has rejected the file', async () => {
@@ -68,12 +69,12 @@ describe('sluice healthcheck --config', { concurrency: 3 }, () => {
     await using gateway = await startInProcess(config({ listen: `127.0.0.1:${port}` }));
     const file = gateway.configFile ?? '';
     const healthy = `healthy: http://127.0.0.1:${port}/readyz responded with 200\n`;
-    assert.equal((await runSluice(['healthcheck', '--config', file])).stdout, healthy);
+    assert.equal((await runInProcess(['healthcheck', '--config', file])).stdout, healthy);
     writeFileSync(
       file,
       `admin: { listen: "127.0.0.1:${port}" }\nrotues: []\nlimits: { l: { rate: often } }\n`,
     );
-    assert.equal((await runSluice(['healthcheck', '-c', file])).stdout, healthy);
+    assert.equal((await runInProcess(['healthcheck', '-c', file])).stdout, healthy);
   });
 
   const bad: readonly (readonly [what: string, text: string, message: RegExp])[] = [
@@ -88,14 +89,18 @@ describe('sluice healthcheck --config', { concurrency: 3 }, () => {
     it(`exits with 1 and one line if the file ${what}`, async () => {
       const file = join(dir, `${what.replaceAll(/\W/g, '-')}.yaml`);
       writeFileSync(file, text);
-      const { code, stdout, stderr } = await runSluice(['healthcheck', '--config', file]);
+      const { code, stdout, stderr } = await runInProcess(['healthcheck', '--config', file]);
       assert.deepEqual([code, stdout], [1, '']);
       assert.match(stderr, message);
     });
   }
 
   it('exits with 1 and one line if the file is missing', async () => {
-    const { code, stderr } = await runSluice(['healthcheck', '--config', join(dir, 'none.yaml')]);
+    const { code, stderr } = await runInProcess([
+      'healthcheck',
+      '--config',
+      join(dir, 'none.yaml'),
+    ]);
     assert.deepEqual(
       [code, stderr],
       [1, `unhealthy: ${dir}/none.yaml: cannot be read: the file does not exist\n`],
@@ -103,7 +108,7 @@ describe('sluice healthcheck --config', { concurrency: 3 }, () => {
   });
 });
 
-describe('sluice healthcheck of an instance that is not ready', { concurrency: 3 }, () => {
+describe('sluice healthcheck of an instance that is not ready', () => {
   it('exits with 1 and the reason while the instance drains', async () => {
     const { promise, resolve } = Promise.withResolvers<void>();
     await using upstream = await startUpstream(async (_request, response) => {
@@ -115,7 +120,7 @@ describe('sluice healthcheck of an instance that is not ready', { concurrency: 3
     await eventually('the request is upstream', () => upstream.requests === 1);
     const stopped = gateway.stop();
     const message = await eventually('it drains', async () => {
-      const { code, stderr } = await runSluice([
+      const { code, stderr } = await runInProcess([
         'healthcheck',
         '--admin',
         `127.0.0.1:${gateway.adminPort}`,
@@ -133,7 +138,7 @@ describe('sluice healthcheck of an instance that is not ready', { concurrency: 3
 
   it('exits with 1 if the instance is down', async () => {
     const port = await freePort();
-    const { code, stderr } = await runSluice(['healthcheck', '--admin', `127.0.0.1:${port}`]);
+    const { code, stderr } = await runInProcess(['healthcheck', '--admin', `127.0.0.1:${port}`]);
     assert.equal(code, 1);
     assert.equal(
       stderr,
@@ -145,7 +150,7 @@ describe('sluice healthcheck of an instance that is not ready', { concurrency: 3
   it('exits with 1 if there is no response within 3 s', async () => {
     await using server = await startUpstream(() => {});
     const { port } = server;
-    const { code, stderr } = await runSluice(['healthcheck', '--admin', `127.0.0.1:${port}`]);
+    const { code, stderr } = await runInProcess(['healthcheck', '--admin', `127.0.0.1:${port}`]);
     assert.equal(code, 1);
     assert.match(stderr, /cannot be reached: no response within 3000 ms\n$/);
   });

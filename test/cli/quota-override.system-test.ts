@@ -1,7 +1,7 @@
 /** `sluice quota --rate`: gives one client another rate for some time. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { startShop } from '../support/instances/shop.ts';
 import { startRedis } from '../support/servers/redis.ts';
 
@@ -24,7 +24,7 @@ async function start(api: object = {}, settings: object = {}) {
   return {
     ...shop,
     quota: (...args: readonly string[]) =>
-      runSluice(['quota', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]),
+      runInProcess(['quota', ...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]),
     /** Sends five requests, and returns how many were allowed. */
     async allowed(key = 'secret'): Promise<number> {
       const statuses = await Promise.all(Array.from({ length: 5 }, () => shop.statusOf(key)));

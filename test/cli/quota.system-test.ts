@@ -7,7 +7,7 @@ import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { startInProcess } from '../support/instances/app.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 
 const TOKEN = 'a-token-long-enough';
 
@@ -46,7 +46,7 @@ async function startWithCustomers(limit: object, customers: object) {
   return {
     app,
     urls,
-    quota: (...args: readonly string[]) => runSluice(['quota', '--admin', admin, ...args]),
+    quota: (...args: readonly string[]) => runInProcess(['quota', '--admin', admin, ...args]),
     async status(key?: string): Promise<number> {
       const headers = key === undefined ? {} : { 'x-api-key': key };
       return (await request({ port: app.port, headers })).status;
@@ -70,7 +70,7 @@ describe('sluice quota', () => {
       },
     });
     const quota = (...args: readonly string[]) =>
-      runSluice(['quota', ...args, '--admin', `127.0.0.1:${app.adminPort}`], {
+      runInProcess(['quota', ...args, '--admin', `127.0.0.1:${app.adminPort}`], {
         env: { SLUICE_ADMIN_TOKEN: TOKEN },
       });
     const status = async (headers = {}): Promise<number> =>

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 const dir = temporaryFolder('replay-clients');
@@ -44,17 +44,17 @@ function logOf(hopsOf: (client: string, index: number) => readonly string[]): st
   return save(lines);
 }
 
-describe('a log behind proxies', { concurrency: 2 }, () => {
+describe('a log behind proxies', () => {
   const WARNING = /^warning: .*240 of 240 requests .* proxies .*--trusted-proxies/;
   const cdn = (index: number): string => `10.1.0.${index % 40}`;
   const behindCdn = logOf((client, i) => [client, cdn(i)]);
   const behindBoth = logOf((client, i) => [client, cdn(i), '10.0.0.5']);
-  const replay = (...args: string[]) => runSluice(['replay', '--limit', '50/1m', ...args]);
+  const replay = (...args: string[]) => runInProcess(['replay', '--limit', '50/1m', ...args]);
 
   it('gets a warning before any result, and still a proposal', async () => {
     const text = await replay(behindCdn);
     const json = await replay('--json', behindCdn);
-    const suggested = await runSluice(['suggest', behindCdn]);
+    const suggested = await runInProcess(['suggest', behindCdn]);
 
     assert.match(text.stdout, WARNING);
     assert.match(json.stderr, WARNING);
@@ -71,7 +71,7 @@ describe('a log behind proxies', { concurrency: 2 }, () => {
 
   it('is replayed with the flags of the proposal', async () => {
     const proxies = '10.0.0.5, 10.1.0.0/24';
-    const suggested = await runSluice(['suggest', '--trusted-proxies', proxies, behindBoth]);
+    const suggested = await runInProcess(['suggest', '--trusted-proxies', proxies, behindBoth]);
     const replayed = await replay('--trusted-proxies', proxies, behindBoth);
 
     assert.ok(suggested.stdout.endsWith(` --trusted-proxies '${proxies}'\n`), suggested.stdout);
@@ -84,7 +84,7 @@ describe('a log behind proxies', { concurrency: 2 }, () => {
     const flags = ['--trusted-proxies', '10.1.0.0/24', behindCdn];
 
     const compared = await replay('--against', against, ...flags);
-    const refused = await runSluice(['replay', '--config', against, ...flags]);
+    const refused = await runInProcess(['replay', '--config', against, ...flags]);
 
     assert.ok(compared.stdout.startsWith(`warning: ${against}: 240 of 240`), compared.stdout);
     assert.equal(compared.stdout.match(/^warning/gm)?.length, 1);
@@ -93,8 +93,8 @@ describe('a log behind proxies', { concurrency: 2 }, () => {
   });
 
   it('gets no warning if no limit counts by address', async () => {
-    const suggested = await runSluice(['suggest', '--key', 'header:x-tenant', behindCdn]);
-    const replayed = await runSluice(['replay', '-c', configOf('header:x-tenant'), behindCdn]);
+    const suggested = await runInProcess(['suggest', '--key', 'header:x-tenant', behindCdn]);
+    const replayed = await runInProcess(['replay', '-c', configOf('header:x-tenant'), behindCdn]);
 
     for (const { stdout } of [suggested, replayed]) assert.match(stdout, /^\S+: 240 requests/);
   });
@@ -103,7 +103,7 @@ describe('a log behind proxies', { concurrency: 2 }, () => {
     const routes = [{ match: { path: '/login' }, respond: {}, limits: ['each'] }];
     const config = configOf('ip', { routes, trustedProxies: ['10.1.0.0/24'] });
 
-    const { stdout } = await runSluice(['replay', '--config', config, behindCdn]);
+    const { stdout } = await runInProcess(['replay', '--config', config, behindCdn]);
 
     assert.match(stdout, /^\S+: 240 requests/);
   });
@@ -126,13 +126,13 @@ describe('a log behind proxies', { concurrency: 2 }, () => {
 it('suggest names the five busiest clients with their peaks', async () => {
   const log = logOf((client) => [client, '10.0.0.5']);
 
-  const { stdout } = await runSluice(['suggest', '--trusted-proxies', '10.0.0.5', log]);
+  const { stdout } = await runInProcess(['suggest', '--trusted-proxies', '10.0.0.5', log]);
 
   assert.match(stdout, /^ {2}busiest clients .*\n {2}203\.0\.113\.66 +120 +2026-07-01 00:01:29$/m);
   assert.equal(stdout.match(/^ {2}198\.51\.100\.\d+ +2 /gm)?.length, 4);
 });
 
-describe('text from a log', { concurrency: 2 }, () => {
+describe('text from a log', () => {
   const CONTROLS = '\u001b[2J\u007f\u009b\u202e\u2028';
   /** Matches the secret, and a control character even if JSON has escaped it. */
   const UNSAFE = /secret|\\u[\da-f]{4}|(?!\n)[\p{C}\p{Zl}]/iu;
@@ -161,7 +161,7 @@ describe('text from a log', { concurrency: 2 }, () => {
   } as const;
   for (const [name, [args, expected]] of Object.entries(commands)) {
     it(`has neither control characters nor queries in ${name}`, async () => {
-      const { stdout, stderr } = await runSluice(args);
+      const { stdout, stderr } = await runInProcess(args);
 
       assert.doesNotMatch(stdout + stderr, UNSAFE);
       assert.match(stdout, expected);

@@ -19,7 +19,9 @@ import type { ReplayResult } from '../../src/extensions/replay/replay.ts';
 import { replay } from '../../src/extensions/replay/replay.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { startInProcess } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
+import { MAIN_FILE, runSluice } from '../support/instances/gateway-process.ts';
 import { end, spawnOwned } from '../support/machine/child.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
@@ -90,7 +92,7 @@ function json(atMs: number, client: string, more: object = {}): string {
 
 const FROM = Date.UTC(2026, 6, 1);
 
-describe('a replay of generated logs', { concurrency: 3 }, () => {
+describe('a replay of generated logs', () => {
   it('denies the same requests as a direct implementation of a fixed window', async () => {
     const random = seededRandom(3);
     const left = new Map<string, number>();
@@ -200,7 +202,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     assert.equal(result.limits.find(({ limit }) => limit === 'key-or-ip')?.denied, 3);
     const withHost = await replayed(configOf(limits), log, { host: 'a.example' });
     assert.equal(withHost.result.denied, 7, 'the host is known');
-    const { stdout } = await runSluice(['replay', '-c', configOf(limits), '--log', log]);
+    const { stdout } = await runInProcess(['replay', '-c', configOf(limits), '--log', log]);
     assert.match(
       stdout,
       /^note: limit by-key was skipped for 8 requests: the log does not contain header x-api-key$/m,
@@ -298,7 +300,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
       ],
     );
     assert.deepEqual([order.outOfOrder, order.late, fromMs], [1, 0, FROM - 5_000]);
-    const { stdout, code } = await runSluice(['replay', '-c', config, '--log', log]);
+    const { stdout, code } = await runInProcess(['replay', '-c', config, '--log', log]);
     assert.equal(code, 0);
     assert.match(
       stdout,
@@ -337,7 +339,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     const gzipTrailerBytes = 8;
     const input = gzipSync(lines).subarray(0, -gzipTrailerBytes);
 
-    const args = ['src/main.ts', 'replay', '-c', strict, '--against', lenient, '-'];
+    const args = [MAIN_FILE, 'replay', '-c', strict, '--against', lenient, '-'];
     const options = { cwd: ROOT, input, timeout: PATIENCE_MS, encoding: 'utf8' } as const;
     const { stdout } = spawnSync(process.execPath, args, options);
 
@@ -357,7 +359,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
     const twice = await replayed(config, [file(gzipSync(part(0))), file(part(100))]);
     assert.equal(twice.result.denied, 50);
     for (const input of [Buffer.from(part(0)), gzipSync(part(0))]) {
-      const args = ['src/main.ts', 'replay', '-c', config, '-', '--json'];
+      const args = [MAIN_FILE, 'replay', '-c', config, '-', '--json'];
       const { stdout, status, stderr } = spawnSync(process.execPath, args, {
         cwd: ROOT,
         input,
@@ -380,7 +382,7 @@ describe('a replay of generated logs', { concurrency: 3 }, () => {
 
 const BAD = 'test/config/invalid/bad-rate.yaml';
 
-describe('sluice replay with an invalid flag, log or configuration', { concurrency: 3 }, () => {
+describe('sluice replay with an invalid flag, log or configuration', () => {
   const config = configOf({ each: { key: 'ip', rate: '5/1m', sharing: 'local' } });
   const log = file(json(FROM, '192.0.2.1'));
   const cases: readonly (readonly [flags: Partial<ReplayFlags>, expected: RegExp])[] = [
@@ -417,10 +419,10 @@ describe('sluice replay with an invalid flag, log or configuration', { concurren
   }
 
   it('rejects a missing and an invalid limit', async () => {
-    const neither = await runSluice(['replay', log]);
+    const neither = await runInProcess(['replay', log]);
     const hint = 'add --limit, for example --limit 100/1m, or --config with a configuration file';
     assert.deepEqual(neither, { code: 2, stdout: '', stderr: `sluice: no limit: ${hint}\n` });
-    const invalid = await runSluice(['replay', '--limit', '100', log]);
+    const invalid = await runInProcess(['replay', '--limit', '100', log]);
     assert.deepEqual(
       invalid,
       await runSluice(['run', '--upstream', 'http://127.0.0.1:1', '--limit', '100']),
@@ -428,14 +430,14 @@ describe('sluice replay with an invalid flag, log or configuration', { concurren
   });
 
   it('prints one line, or all errors of a configuration', async () => {
-    const missing = await runSluice(['replay', '-c', config, '--log', '/nowhere.log']);
+    const missing = await runInProcess(['replay', '-c', config, '--log', '/nowhere.log']);
     const expected = 'sluice: /nowhere.log cannot be read: the file does not exist\n';
     assert.deepEqual(missing, { code: 2, stdout: '', stderr: expected });
     for (const configs of [
       ['-c', BAD],
       ['-c', config, '--against', BAD],
     ]) {
-      const { code, stdout, stderr } = await runSluice(['replay', ...configs, '--log', log]);
+      const { code, stdout, stderr } = await runInProcess(['replay', ...configs, '--log', log]);
       assert.deepEqual([code, stdout], [1, '']);
       assert.match(stderr, /^test\/config\/invalid\/bad-rate\.yaml:11:19: [^\n]*\n$/);
     }
@@ -456,7 +458,7 @@ describe('a replay of logs of real servers', () => {
       ],
       limits: { 'per-path': { key: 'path', rate: '7/1h', sharing: 'local' } },
     };
-    await using gateway = await startAsChildProcess({ config });
+    await using gateway = await startInProcess(config);
     let denied = 0;
     for (let i = 0; i < 30; i++) {
       const path = i % 3 === 0 ? '/free' : `/api/${i % 3}?n=${i}`;

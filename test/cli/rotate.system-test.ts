@@ -7,7 +7,7 @@ import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { startInProcess, startInProcessWithForwardAuth } from '../support/instances/app.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import type { Instance } from '../support/instances/record-fleets.ts';
 import { RECORD_FLEETS } from '../support/instances/record-fleets.ts';
 import { SHOP } from '../support/instances/shop.ts';
@@ -19,7 +19,7 @@ import { PATIENCE } from '../support/time/patience.ts';
 const idOf = (key: string): string => `credential=${hashText(key)}`;
 
 function sluice({ adminPort }: Instance, args: readonly string[], input = '') {
-  return runSluice([...args, '--admin', `127.0.0.1:${adminPort}`], { input });
+  return runInProcess([...args, '--admin', `127.0.0.1:${adminPort}`], { input });
 }
 
 function rotate(instance: Instance, key: string, ...flags: readonly string[]) {

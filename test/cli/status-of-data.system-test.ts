@@ -3,8 +3,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { Snapshot } from '../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { request } from '../support/clients/http.ts';
+import { startInProcess } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -29,7 +31,7 @@ async function hasProblem(instance: Instance, wanted: string): Promise<boolean> 
 /** Waits for a problem, and then runs the command. */
 async function statusWith(instance: Instance, title: string) {
   await eventually(`the status says "${title}"`, () => hasProblem(instance, title));
-  return runSluice(['status', '--admin', `127.0.0.1:${instance.adminPort}`]);
+  return runInProcess(['status', '--admin', `127.0.0.1:${instance.adminPort}`]);
 }
 
 async function change({ adminPort }: Instance, method: string, path: string, body = {}) {
@@ -115,7 +117,7 @@ describe('sluice status', () => {
     it(`fails if the customers do not fit into a Redis with ${policy}`, async () => {
       await using redis = await startRedis({ args: ['--maxmemory-policy', policy] });
       const config = { ...SHOP, redis: { url: redis.url, timeout: PATIENCE } };
-      await using gateway = await startAsChildProcess({ config });
+      await using gateway = await startInProcess(config);
       const emptyBytes = await usedMemory(redis);
       const keys = Array.from({ length: 2_000 }, (_, i) => `key-${i}`);
       const customers = Object.fromEntries(keys.map((key) => [key, { label: key.repeat(50) }]));

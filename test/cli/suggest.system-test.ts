@@ -7,6 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import { suggestCommand } from '../../src/cli/suggest.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
@@ -32,7 +33,7 @@ const lines = times
 writeFileSync(log, lines.join('\n'));
 
 it('proposes the lowest limit that throttles up to 1 % of clients, as in a replay', async () => {
-  const { code, stdout, stderr } = await runSluice([
+  const { code, stdout, stderr } = await runInProcess([
     'suggest',
     '--trusted-proxies',
     '10.0.0.0/8',
@@ -64,7 +65,7 @@ it('proposes the lowest limit that throttles up to 1 % of clients, as in a repla
     config,
     JSON.stringify({ trustedProxies: ['10.0.0.0/8'], upstreams, routes, limits }),
   );
-  const replayed = await runSluice(['replay', '--config', config, log]);
+  const replayed = await runInProcess(['replay', '--config', config, log]);
   assert.match(replayed.stdout, /^ {4}79 throttled keys:$/m);
   assert.ok(replayed.stdout.includes(`limit each: ${rows[1]?.[3]} of `), replayed.stdout);
 });
@@ -101,7 +102,7 @@ it('does not take requests without an address for one client', async () => {
   const line = '[2026-07-01T12:00:05.000Z] "GET / HTTP/1.1" 200 - 0 0 3 - "-" "-" "id" "a" "-"\n';
   writeFileSync(envoy, line.repeat(3));
 
-  const { stdout } = await runSluice(['replay', '--limit', '1/1m', envoy]);
+  const { stdout } = await runInProcess(['replay', '--limit', '1/1m', envoy]);
   assert.match(stdout, /3 requests without a client address/);
   assert.match(stdout, /0 of 3 requests throttled/);
   assert.match(stdout, /skipped for 3 requests: the log does not contain client addresses/);

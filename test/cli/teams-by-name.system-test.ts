@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../src/request/keys/key-hash.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { startShop } from '../support/instances/shop.ts';
 
@@ -22,7 +23,7 @@ async function start(keyLabel = 'Ada') {
   await shop.admin('PUT', '/v1/customers/ada', { label: keyLabel, team: 'acme' });
 
   const run = (...args: readonly string[]) =>
-    runSluice([...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]);
+    runInProcess([...args, '--admin', `127.0.0.1:${shop.app.adminPort}`]);
   return { ...shop, run };
 }
 

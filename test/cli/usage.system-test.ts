@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { commandLine } from '../../src/cli/command-line.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { runSluice } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
@@ -20,7 +21,9 @@ async function errorLine(
   code = 2,
   env: Record<string, string> = {},
 ): Promise<string> {
-  const result = await runSluice(args, {
+  const [first = ''] = args;
+  const run = first === 'run' || first.startsWith('-') ? runSluice : runInProcess;
+  const result = await run(args, {
     env: { SLUICE_REDIS_URL: '', SLUICE_ADMIN_TOKEN: '', ...env },
   });
   assert.equal(result.stdout, '');
@@ -61,18 +64,18 @@ describe('sluice --help and --version', { concurrency: 3 }, () => {
   });
 
   it('accepts help as a command, and then runs nothing', async () => {
-    assert.deepEqual(await runSluice(['help']), await runSluice(['--help']));
-    const expected = await runSluice(['block', '--help']);
-    assert.deepEqual(await runSluice(['help', 'block']), expected);
-    assert.deepEqual(await runSluice(['help', 'block', '192.0.2.1', '--reason']), expected);
+    assert.deepEqual(await runInProcess(['help']), await runInProcess(['--help']));
+    const expected = await runInProcess(['block', '--help']);
+    assert.deepEqual(await runInProcess(['help', 'block']), expected);
+    assert.deepEqual(await runInProcess(['help', 'block', '192.0.2.1', '--reason']), expected);
   });
 
   it('lists its commands, and their flags', async () => {
-    const { code, stdout, stderr } = await runSluice(['--help']);
+    const { code, stdout, stderr } = await runInProcess(['--help']);
     assert.deepEqual([code, stderr], [0, '']);
     for (const word of ['run', 'check', 'explain', 'schema', 'healthcheck', 'top', 'replay'])
       assert.match(stdout, new RegExp(`^ {2}${word}\\b`, 'm'));
-    const run = await runSluice(['run', '--help']);
+    const run = await runInProcess(['run', '--help']);
     for (const flag of [
       'config',
       'upstream',
@@ -85,7 +88,7 @@ describe('sluice --help and --version', { concurrency: 3 }, () => {
     ]) {
       assert.match(run.stdout, new RegExp(`--${flag} <`));
     }
-    const explain = await runSluice(['explain', '-h']);
+    const explain = await runInProcess(['explain', '-h']);
     for (const flag of ['-c, --config', '-X, --request', '-H, --header', '--client-ip', '--json']) {
       assert.ok(explain.stdout.includes(flag), flag);
     }
@@ -252,7 +255,7 @@ describe('a usage error does not repeat an API key', () => {
     [['explain', url, '-H', 'x-api-key:', `-${key}`], /unknown option/],
   ] as const) {
     it(`sluice ${args.join(' ')}`, async () => {
-      const { code, stdout, stderr } = await runSluice(args);
+      const { code, stdout, stderr } = await runInProcess(args);
       assert.equal(code, 2);
       assert.doesNotMatch(stdout + stderr, /secret/);
       assert.match(stderr, expected);
