@@ -1,6 +1,6 @@
 /** A key that an operator copies either blocks its client, or is refused with the reason. */
 import assert from 'node:assert/strict';
-import { describe, it } from 'node:test';
+import { after, describe, it } from 'node:test';
 import { blockCommand } from '../../src/cli/block.ts';
 import { topLines } from '../../src/cli/top-table.ts';
 import { validateConfig } from '../../src/config/load-config.ts';
@@ -10,7 +10,7 @@ import { request } from '../support/clients/http.ts';
 import { startAdminOnly } from '../support/instances/admin-server.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { startIssuer } from '../support/stand-ins/issuer.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -32,6 +32,14 @@ const REFUSED = [
   [`header:x-api-key=${SHORT_HASH}`, /exactly 22 characters/],
   [`header:x-api-key=header:x-api-key=${HASH}`, /exactly 22 characters/],
 ] as const;
+
+let browser: ReturnType<typeof startBrowser> | undefined;
+after(async () => (await browser?.catch(() => undefined))?.[Symbol.asyncDispose]());
+
+function sharedBrowser(): ReturnType<typeof startBrowser> {
+  browser ??= startBrowser();
+  return browser;
+}
 
 function callRecord(
   { adminPort: port }: Pick<RunningApp, 'adminPort'>,
@@ -98,7 +106,7 @@ describe('a key with several parts, or a shortened hash', () => {
     const admin = { listen: '127.0.0.1:0', tokens };
     await using app = await startInProcess({ ...CONFIG, customers: 'header:x-tenant', admin });
     const block = (client: string) =>
-      runSluice(['block', client, '--admin', `127.0.0.1:${app.adminPort}`], {
+      runInProcess(['block', client, '--admin', `127.0.0.1:${app.adminPort}`], {
         env: { SLUICE_ADMIN_TOKEN: token },
       });
 
@@ -128,7 +136,7 @@ describe('a key with several parts, or a shortened hash', () => {
     }
 
     const admin = `127.0.0.1:${app.adminPort}`;
-    assert.equal((await runSluice(['block', 'jwt:groups=a,b', '--admin', admin])).code, 0);
+    assert.equal((await runInProcess(['block', 'jwt:groups=a,b', '--admin', admin])).code, 0);
   });
 
   it('is recognized by its counter or as a top key if it is hashed as a whole', async () => {
@@ -172,8 +180,7 @@ describe('a key with several parts, or a shortened hash', () => {
   it('is refused on the dashboard', async () => {
     await using app = await startInProcess(CONFIG);
     await request({ port: app.port, headers: { 'x-tenant': 'secret' } });
-    await using browser = await startBrowser();
-    await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
+    await using watched = await openPage(await sharedBrowser(), `${app.adminUrl}/#/limits/api`);
     const { page } = watched;
     await page.locator('.key:visible').first().click();
     assert.match(await textOf(page, '#block-warning'), /several parts/);
@@ -202,9 +209,10 @@ describe('a key with a long source', () => {
     await send({ cookie: `${COOKIE}=secret` });
     await send({ authorization: `Bearer ${await issuer.sign({ [CLAIM]: 'ada' })}` });
 
-    await using browser = await startBrowser();
     const viewport = { width: 360, height: 740 };
-    await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`, { viewport });
+    await using watched = await openPage(await sharedBrowser(), `${app.adminUrl}/#/limits/api`, {
+      viewport,
+    });
     const { page } = watched;
     const button = (name: string) => page.getByRole('button', { name, exact: true }).first();
     await button('ada (nameidentifier)').waitFor();

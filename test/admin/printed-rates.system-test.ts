@@ -10,6 +10,7 @@ import type { SearchResult } from '../../src/admin/search/search-schema.ts';
 import { quotaLines } from '../../src/cli/quota-text.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 import { startShop } from '../support/instances/shop.ts';
 
 const API_KEYS = ['partner-1', 'revoked-1', 'shop-1', 'plain'];
@@ -107,6 +108,7 @@ it('the printed rate is the rate of a request, or is marked as unknown', async (
     }
   });
 
-  await fc.assert(property, { numRuns: 100 });
-  assert.ok(certainLines > 300, `only ${certainLines} of 1,200 rates were known`);
+  const numRuns = randomRuns(250);
+  await fc.assert(property, { numRuns });
+  assert.ok(certainLines > 3 * numRuns, `only ${certainLines} of ${12 * numRuns} rates were known`);
 });

@@ -7,7 +7,7 @@ import type { Reply } from '../support/clients/http.ts';
 import { formatRequest, request } from '../support/clients/http.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { problemOf } from '../support/instances/admin-server.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import type { Instance } from '../support/instances/record-fleets.ts';
 import { RECORD_FLEETS } from '../support/instances/record-fleets.ts';
 import { SHOP, startShop } from '../support/instances/shop.ts';
@@ -211,7 +211,7 @@ it('the removal of an unknown customer holds when an older copy is written back'
   await using shop = await startShop({ ...SHOP, ...redisOf(redis) });
   const admin = `127.0.0.1:${shop.app.adminPort}`;
 
-  const { stderr } = await runSluice(['customer', 'remove', 'jwt:sub=42', '--admin', admin]);
+  const { stderr } = await runInProcess(['customer', 'remove', 'jwt:sub=42', '--admin', admin]);
   assert.match(stderr, /there is no such customer/);
   assert.equal(await redis.cli('ZRANGE', RECORDS, '0', '-1'), 'c:jwt:sub=42 null');
 

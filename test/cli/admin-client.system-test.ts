@@ -13,6 +13,7 @@ import { parseAdminFlag } from '../../src/cli/admin-listener.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { ANY_PORTS, runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { SHOP } from '../support/instances/shop.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -69,7 +70,11 @@ describe('an https URL in --admin', () => {
 
   it('is explained if the listener has no TLS', async () => {
     await using app = await start();
-    const { stderr } = await runSluice(['status', '--admin', `https://127.0.0.1:${app.adminPort}`]);
+    const { stderr } = await runInProcess([
+      'status',
+      '--admin',
+      `https://127.0.0.1:${app.adminPort}`,
+    ]);
     assert.match(stderr, /does not use TLS \(use http:\/\/\)\n$/);
   });
 });
@@ -91,7 +96,7 @@ describe('SLUICE_ADMIN_TOKEN', () => {
       [['block', '--list'], TOKEN],
     ] as const) {
       const env = { SLUICE_ADMIN_TOKEN: token };
-      const { stderr } = await runSluice([...command, ...admin], { env });
+      const { stderr } = await runInProcess([...command, ...admin], { env });
       assert.match(stderr, /a reload has removed the last token; add a new token/);
     }
   });
@@ -105,7 +110,7 @@ describe('SLUICE_ADMIN_TOKEN', () => {
       [`literal:${TOKEN}`, /refused the token/],
       [`${TOKEN}\r\n`, /^$/],
     ] as const) {
-      const { stderr } = await runSluice(['block', '--list', '--admin', app.adminUrl], {
+      const { stderr } = await runInProcess(['block', '--list', '--admin', app.adminUrl], {
         env: { SLUICE_ADMIN_TOKEN: token },
       });
       assert.match(stderr, expected);
@@ -131,8 +136,8 @@ describe('sluice unblock', () => {
     const admin = ['--admin', `127.0.0.1:${(proxy.address() as AddressInfo).port}`];
 
     const keys = ['first-key', 'second-key', 'third-key'];
-    await runSluice(['block', ...keys.map((key) => `header:x-api-key=${key}`), ...admin]);
-    const { code, stderr } = await runSluice(['unblock', ...keys.map(hashText), ...admin]);
+    await runInProcess(['block', ...keys.map((key) => `header:x-api-key=${key}`), ...admin]);
+    const { code, stderr } = await runInProcess(['unblock', ...keys.map(hashText), ...admin]);
     assert.deepEqual([code, stderr], [0, '']);
     assert.equal(paths.filter((path) => path === '/v1/blocked').length, 1);
   });

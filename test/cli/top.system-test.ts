@@ -8,7 +8,8 @@ import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
+import { MAIN_FILE, runSluice } from '../support/instances/gateway-process.ts';
 import type { Terminal } from '../support/instances/terminal.ts';
 import { collected, inTerminal } from '../support/instances/terminal.ts';
 import { spawnOwned } from '../support/machine/child.ts';
@@ -189,7 +190,7 @@ describe('sluice top', () => {
       limits: { 'per-client': { key: 'ip', rate: '5/1m' } },
     });
     const args = [
-      'src/main.ts',
+      MAIN_FILE,
       'top',
       '--interval',
       '200ms',
@@ -238,14 +239,14 @@ describe('sluice top', () => {
   }
 });
 
-describe('sluice top with an error: one line on stderr', { concurrency: 3 }, () => {
+describe('sluice top with an error: one line on stderr', () => {
   const fails = async (
     args: readonly string[],
     code: number,
     message: RegExp,
     environment = {},
   ): Promise<void> => {
-    const result = await runSluice(['top', ...args], {
+    const result = await runInProcess(['top', ...args], {
       env: { SLUICE_ADMIN_TOKEN: '', ...environment },
     });
     assert.deepEqual([result.code, result.stdout], [code, '']);

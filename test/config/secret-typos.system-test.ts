@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parse, stringify } from 'yaml';
 import { loadConfig } from '../../src/config/load-config.ts';
+import { randomRuns } from '../support/inputs/random-runs.ts';
 
 /** Each half of each secret contains the marker, so that a part of a secret is found, too. */
 const MARKER = /zq7/i;
@@ -14,6 +15,8 @@ const SECRETS = ['zq7aaaaaaaaaazq7', 'zq7aaaaa.a/a:zq7=='];
 const TYPED = [...' \n:=,-x"}'];
 /** Typos are made in this many characters before a secret, and after it. */
 const REACH = { before: 3, after: 3 };
+/** Each typo is made in one of the four samples of a setting, and at night in all of them. */
+const STRIDE = Math.ceil(4 / randomRuns(4));
 
 const BASE = 'upstreams: { api: { servers: [http://a] } }\n';
 const ROUTE = 'routes: [{ upstream: api }]\n';
@@ -81,11 +84,11 @@ function samplesOf(setting: string): string[] {
 describe('no typo reveals the secret', () => {
   for (const setting of SETTINGS) {
     it(`in ${setting.split('\n')[0]}`, () => {
-      for (const sample of samplesOf(setting)) {
+      for (const [offset, sample] of samplesOf(setting).entries()) {
         const valid = load(sample);
         assert.ok('config' in valid, JSON.stringify(valid));
 
-        for (const text of typosOf(sample)) {
+        for (const text of typosOf(sample).filter((_, i) => (i + offset) % STRIDE === 0)) {
           const result = load(text);
           const report = JSON.stringify('errors' in result ? result.errors : result.warnings);
           assert.ok(!MARKER.test(report), `${text}\n${report}`);

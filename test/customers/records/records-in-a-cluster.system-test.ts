@@ -1,6 +1,7 @@
 /** Instances with workers repair the records in a Redis Cluster, with the real heartbeat. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import type { Redis } from '../../support/servers/redis.ts';
@@ -20,7 +21,7 @@ async function change({ adminUrl }: Gateway, method: string, path: string, body?
   assert.ok(response.ok, `${response.status} ${await response.text()}`);
 }
 
-async function statusOf({ url }: Gateway, key: string): Promise<number> {
+async function statusOf({ url }: Pick<Gateway, 'url'>, key: string): Promise<number> {
   const response = await fetch(url, { headers: { 'x-api-key': key } });
   await response.arrayBuffer();
   return response.status;
@@ -45,11 +46,11 @@ it('writes back a lost deletion without touching the other customers', async (t)
     limits: { 'per-key': { key: 'header:x-api-key', rate: '100000/1m' } },
   };
   await using first = await startAsChildProcess({ config });
-  await using second = await startAsChildProcess({ config });
   const node = await cluster.primaryOf(RECORDS);
 
   const customers = Array.from({ length: CUSTOMERS }, (_, i) => [`key-${i}`, {}]);
   await change(first, 'PUT', 'customers', { customers: Object.fromEntries(customers) });
+  await using second = await startAsChildProcess({ config });
   await eventually('both have all', async () => (await statusOf(second, 'key-2999')) === 200);
   await node.cli('SAVE');
   await change(first, 'DELETE', 'customers/key-7');
@@ -68,7 +69,7 @@ it('writes back a lost deletion without touching the other customers', async (t)
     'Redis has all records again',
     async () => Number(await node.cli('ZCARD', RECORDS)) === CUSTOMERS,
   );
-  await using newcomer = await startAsChildProcess({ config });
+  await using newcomer = await startInProcess({ ...config, workers: 1 });
   await eventually('it serves a customer', async () => (await statusOf(newcomer, 'key-8')) === 200);
   assert.notEqual(await statusOf(newcomer, 'key-7'), 200);
 });
