@@ -31,11 +31,14 @@ const KINDS = {
 
 export type GroupedKind = keyof typeof KINDS;
 
-const OWN_PROCESS = /^ \* @ownProcess /m;
+/** `own-network.ts` explains the second tag. */
+const OWN_PROCESS = /^ \* @own(?:Process|Network) .*\n/m;
 
 interface Group {
   readonly name: string;
   readonly files: readonly string[];
+  /** The line with which a file asks for a process of its own. */
+  readonly tag?: string;
 }
 
 /** Writes a file for each group of the tests of this kind below the folder `project`. */
@@ -44,9 +47,10 @@ export function writeGroups(project: string, kind: GroupedKind): void {
   rmSync(folder, { recursive: true, force: true });
   mkdirSync(folder, { recursive: true });
 
-  for (const [index, { name, files }] of groupsOf(project, kind).entries()) {
+  for (const [index, { name, files, tag = '' }] of groupsOf(project, kind).entries()) {
     const fileName = `${String(index).padStart(3, '0')}-${name.replaceAll('/', '-')}.mjs`;
     const source =
+      `/**\n${tag} */\n` +
       `import { describeGroup } from ${JSON.stringify(import.meta.url)};\n` +
       `describeGroup(${JSON.stringify(name)}, ${JSON.stringify(files)});\n`;
     writeFileSync(join(folder, fileName), source);
@@ -57,13 +61,16 @@ export function writeGroups(project: string, kind: GroupedKind): void {
 function groupsOf(project: string, kind: GroupedKind): Group[] {
   const { suffix, maxFiles } = KINDS[kind];
   const files = globSync(`${TEST_FOLDERS}/**/*${suffix}`, { cwd: project }).sort();
-  const alone = files.filter((file) => OWN_PROCESS.test(readFileSync(join(project, file), 'utf8')));
-  const others = files.filter((file) => !alone.includes(file));
+  const alone = files.flatMap((file) => {
+    const [tag] = OWN_PROCESS.exec(readFileSync(join(project, file), 'utf8')) ?? [];
+    return tag === undefined ? [] : [{ name: file, files: [file], tag }];
+  });
+  const others = files.filter((file) => !alone.some(({ name }) => name === file));
 
   const shared = [...Map.groupBy(others, folderOf)]
     .flatMap(([name, members]) => split({ name, files: members }, maxFiles))
     .sort((a, b) => b.files.length - a.files.length);
-  return [...alone.map((file) => ({ name: file, files: [file] })), ...shared];
+  return [...alone, ...shared];
 }
 
 /** Deals out the files, so that slow files with similar names get into different groups. */

@@ -8,6 +8,7 @@ import type { TestKind } from '../../test/support/servers/servers.ts';
 import { printTimes } from './file-times.ts';
 import { GROUPS } from './groups.ts';
 import { installIdleClock } from './install-idle-clock.ts';
+import { enterOwnNetwork } from './own-network.ts';
 import { skipTestsWithoutServers } from './skip-without-servers.ts';
 import { startWatchdog } from './watchdog.ts';
 
@@ -17,11 +18,13 @@ const COMPILE_CACHE = fileURLToPath(new URL('../../node_modules/.cache/node', im
 const isTestFile = isMainThread && process.send === undefined;
 
 if (isTestFile) {
+  const file = relative('.', process.argv[1] ?? '.');
+  await enterOwnNetwork(file);
+
   // The variable also speeds up the instances of Sluice that tests start.
   process.env['NODE_COMPILE_CACHE'] ??= COMPILE_CACHE;
   enableCompileCache();
 
-  const file = relative('.', process.argv[1] ?? '.');
   const kind = kindOf(file);
   startWatchdog();
   skipTestsWithoutServers(kind);

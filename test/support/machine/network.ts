@@ -3,8 +3,8 @@
  * them. This machine is also connected to the bridge, and always reaches all namespaces. Needs
  * root.
  *
- * Only serial and long tests may use this file, because they run alone. When this machine gets or
- * loses an address, Chromium fails the requests of all pages with `ERR_NETWORK_CHANGED`.
+ * A system test that uses this file needs the tag `@ownNetwork`, which keeps the bridge away from
+ * the tests that run beside it.
  */
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';

@@ -1,6 +1,8 @@
 /**
  * Tests failures that loopback cannot show, on hosts that are network namespaces: several IP
  * addresses per host, firewalls, and a host that vanishes without closing its connections.
+ *
+ * @ownNetwork It adds a bridge.
  */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
