@@ -64,11 +64,8 @@ describe('sluice explain', () => {
       `{ block: [10.0.0.1], exempt: [10.0.0.2], ` +
         `routes: [{ respond: {}, limits: [all] }], limits: ${limits} }`,
     );
-    const from = async (client: string) => {
-      return (
-        await runInProcess(['explain', '--config', config, '--client-ip', client, 'http://a/'])
-      ).stdout;
-    };
+    const from = async (client: string) =>
+      (await runInProcess(['explain', '-c', config, '--client-ip', client, 'http://a/'])).stdout;
     assert.match(await from('10.0.0.1'), /^response {2}403 This client is blocked\.$/m);
     assert.match(await from('10.0.0.2'), /does not apply: the client is exempt/);
   });
@@ -105,12 +102,7 @@ describe('sluice explain', () => {
     const folder = temporaryFolder('explain');
     const file = join(folder, 'sluice.yaml');
     writeFileSync(file, JSON.stringify(config));
-    const { stdout, stderr } = await runInProcess([
-      'explain',
-      '--config',
-      file,
-      'http://localhost/',
-    ]);
+    const { stdout, stderr } = await runInProcess(['explain', '-c', file, 'http://localhost/']);
     assert.equal(stderr, '');
     assert.deepEqual(
       Array.from(stdout.matchAll(/^limit {5}\S+ \((\S+),/gm), ([, sharing]) => sharing),

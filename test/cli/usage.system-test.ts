@@ -21,9 +21,7 @@ async function errorLine(
   code = 2,
   env: Record<string, string> = {},
 ): Promise<string> {
-  const [first = ''] = args;
-  const run = first === 'run' || first.startsWith('-') ? runSluice : runInProcess;
-  const result = await run(args, {
+  const result = await runInProcess(args, {
     env: { SLUICE_REDIS_URL: '', SLUICE_ADMIN_TOKEN: '', ...env },
   });
   assert.equal(result.stdout, '');
@@ -35,7 +33,7 @@ async function errorLine(
   return lines[0] ?? '';
 }
 
-describe('sluice --help and --version', { concurrency: 3 }, () => {
+describe('sluice --help and --version', () => {
   it('prints its version', async () => {
     assert.deepEqual(await runSluice(['-V']), {
       code: 0,
@@ -120,9 +118,7 @@ describe('bin/sluice.cjs, which npm start runs', { concurrency: 2 }, () => {
   });
 });
 
-describe('sluice with a usage error: one line on stderr and exit code 2', {
-  concurrency: 3,
-}, () => {
+describe('sluice with a usage error: one line on stderr and exit code 2', () => {
   const cases: readonly (readonly [args: readonly string[], expected: RegExp])[] = [
     [['chekc', 'sluice.yaml'], /^sluice: unknown command "chekc" \(did you mean "check"\?\)$/],
     [
@@ -171,7 +167,7 @@ describe('sluice with a usage error: one line on stderr and exit code 2', {
   }
 });
 
-describe('sluice run with an invalid value: names the flag', { concurrency: 3 }, () => {
+describe('sluice run with an invalid value: names the flag', () => {
   it('--limit', async () => {
     assert.match(
       await errorLine(['--upstream', 'http://127.0.0.1:1', '--limit', '100']),
@@ -208,7 +204,7 @@ describe('sluice run with an invalid value: names the flag', { concurrency: 3 },
   });
 });
 
-describe('sluice run with an invalid file: exit code 1', { concurrency: 3 }, () => {
+describe('sluice run with an invalid file: exit code 1', () => {
   it('that is a directory or has no name', async () => {
     assert.equal(await errorLine(['-c', '/tmp'], 1), '/tmp: cannot be read: it is a directory');
     assert.match(

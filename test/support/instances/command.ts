@@ -41,9 +41,9 @@ for (const name of ['stdout', 'stderr'] as const) {
 }
 
 /**
- * Runs `sluice ARGS` until it exits. Use `runSluice` instead for `run`, and if a test needs
- * signals, options of Node.js or another working directory. Each command also keeps one test with
- * `runSluice`, which runs the bundle.
+ * Runs `sluice ARGS` until it exits. Use `runSluice` instead if `run` would start an instance, or
+ * if a test needs signals, options of Node.js or another working directory. Each command also keeps
+ * one test with `runSluice`, which runs the bundle.
  */
 export function runInProcess(
   args: readonly string[],
