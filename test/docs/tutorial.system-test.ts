@@ -34,13 +34,13 @@ function waitForServers(commands: string): string {
     // A reader takes long enough for the instances to find each other in Redis.
     const hasNoRedis = `! grep -qs '^redis:' sluice.yaml`;
     const knowsAll = `curl -s ${admin}/metrics | grep -q '^sluice_live_processes.* 3$'`;
-    return [`sluice healthcheck --admin ${admin}`, `${hasNoRedis} || ${knowsAll}`];
+    return [`curl -sf ${admin}/readyz`, `${hasNoRedis} || ${knowsAll}`];
   });
   const stores = [...commands.matchAll(/redis-server --port (\d+)/g)].map(([, port]) => {
     return `redis-cli -p ${port} ping`;
   });
   const probes = [...instances, ...stores];
-  return probes.map((probe) => `until ${probe} 2> /dev/null; do sleep 0.1; done`).join('\n');
+  return probes.map((probe) => `until ${probe} 2> /dev/null; do sleep 0.3; done`).join('\n');
 }
 
 /** Removes the indentation, which depends on `uniq`, and the seconds until a retry. */

@@ -69,7 +69,7 @@ async function assertPrints(shell: Shell, command: string, shown: string): Promi
 
 it('the commands of the page print what it shows', async () => {
   using shell = startShell();
-  const folder = (await shell.run('pwd')).trim();
+  const folder = (await shell.run('export SLUICE_WARM_UP=off; pwd')).trim();
   const steps = await readSteps();
   const flags = steps.flatMap(({ text }) => [...text.matchAll(/--admin \S+:(\d+)/g)]);
   const adminPorts = flags.map(([, port]) => Number(port));
@@ -83,6 +83,8 @@ it('the commands of the page print what it shows', async () => {
       writeFileSync(join(folder, 'customers.csv'), text);
     } else if (text.startsWith('alias ')) {
       await shell.run(`shopt -s expand_aliases; cd '${ROOT}'\n${text}cd -`);
+      // The alias runs the sources. The other commands use the bundle, which starts faster.
+      assert.match(await shell.run('sluice --version\nunalias sluice'), /\d+\.\d+\.\d+/);
     } else if (info === 'sh') {
       await shell.run(text);
     } else {

@@ -1,6 +1,6 @@
 /** Runs the commands of a page as a reader who types them into one terminal. */
 import assert from 'node:assert/strict';
-import { rmSync, symlinkSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { CommandResult } from '../instances/gateway-process.ts';
@@ -25,11 +25,16 @@ export function typeCommand(line: string, adminPort: number, cwd = ROOT): Promis
 /** A shell in an empty folder, with the `sluice` command. Its jobs end when it is disposed. */
 export function startShell() {
   const home = temporaryFolder('shell');
-  symlinkSync(join(ROOT, 'bin/sluice.cjs'), join(home, 'sluice'));
+  const script = `#!/bin/sh\nexec '${process.execPath}' '${MAIN_FILE}' "$@"\n`;
+  writeFileSync(join(home, 'sluice'), script, { mode: 0o755 });
   const programs = [home, dirname(process.execPath), dirname(requireServer('redis-server'))];
   const child = spawnOwned('bash', [], {
     cwd: home,
-    env: { PATH: [...programs, process.env['PATH']].join(delimiter), TMPDIR: home },
+    env: {
+      PATH: [...programs, process.env['PATH']].join(delimiter),
+      TMPDIR: home,
+      NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'],
+    },
     stdio: ['pipe', 'pipe', 'inherit'],
     detached: true,
   });
