@@ -2,19 +2,18 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { configOf, GUIDES, readFinalFile } from '../../support/docs/guide.ts';
+import { configOf, GUIDES, readFinalFile, withTenthOfRates } from '../../support/docs/guide.ts';
 import { readRecipe } from '../../support/docs/markdown.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const FIRST_FILE = readRecipe('1. Limit each API key', GUIDES.apiKey);
 
-/** Starts a file in front of an API that accepts every request. */
+/** Starts a file with a tenth of its rates, in front of an API that accepts every request. */
 async function startApi(file: string) {
   await using stack = new AsyncDisposableStack();
   const api = stack.use(await startUpstream((_message, response) => void response.end()));
-  // With a window of an hour, no quota returns while a slow machine sends the requests.
-  const config = configOf(file, { 'http://127.0.0.1:3000': api.url, '/1m': '/1h' });
+  const config = configOf(withTenthOfRates(file), { 'http://127.0.0.1:3000': api.url });
   const app = stack.use(await startInProcess(config));
 
   /** Sends a request with each key, or without a key for `undefined`. Returns how many passed. */
@@ -32,16 +31,16 @@ async function startApi(file: string) {
   return { countAllowed, [Symbol.asyncDispose]: () => owned.disposeAsync() };
 }
 
-it('each API key gets 600 requests, and so does a client without a key', async () => {
+it('each API key gets its own quota, and so does a client without a key', async () => {
   await using api = await startApi(FIRST_FILE);
 
-  assert.equal(await api.countAllowed(Array(601).fill('abc')), 600);
-  assert.equal(await api.countAllowed(Array(601).fill(undefined)), 600);
+  assert.equal(await api.countAllowed(Array(61).fill('abc')), 60);
+  assert.equal(await api.countAllowed(Array(61).fill(undefined)), 60);
   assert.equal(await api.countAllowed(['xyz']), 1);
 });
 
 it('the limit by IP address stops a client that makes up keys', async () => {
-  await using api = await startApi(FIRST_FILE.replace('3000/1m', '3/1m'));
+  await using api = await startApi(FIRST_FILE.replace('3000/1m', '3/1h'));
 
   assert.equal(await api.countAllowed(['a', 'b', 'c', 'd']), 3);
 });
@@ -49,6 +48,6 @@ it('the limit by IP address stops a client that makes up keys', async () => {
 it('the override raises the limit of only the key with that hash', async () => {
   await using api = await startApi(readFinalFile(GUIDES.apiKey));
 
-  assert.equal(await api.countAllowed(Array(601).fill('abc')), 601);
-  assert.equal(await api.countAllowed(Array(601).fill('xyz')), 600);
+  assert.equal(await api.countAllowed(Array(61).fill('abc')), 61);
+  assert.equal(await api.countAllowed(Array(61).fill('xyz')), 60);
 });

@@ -81,6 +81,11 @@ function withStatusOf({ right }: Login, file: string): string {
   );
 }
 
+/** Allows an IP address 10 failures instead of 100. */
+function scaledDown(file: string): string {
+  return file.replaceAll('rate: 100/1h', 'rate: 10/1h');
+}
+
 /** Sends requests one after the other, and returns how many of them were not throttled. */
 async function countForwarded(count: number, send: (i: number) => Promise<Reply>): Promise<number> {
   let forwarded = 0;
@@ -150,9 +155,9 @@ for (const step of readStepsFrom('Limit wrong passwords for each account', GUIDE
     }
 
     it('stop after five in parallel, and ban nobody', async () => {
-      await using site = await startSite(step.text, API);
+      await using site = await startSite(scaledDown(step.text), API);
 
-      const guesses = Array.from({ length: 120 }, () => site.logIn('ada', 'wrong'));
+      const guesses = Array.from({ length: 30 }, () => site.logIn('ada', 'wrong'));
 
       const statuses = await Promise.all(guesses);
       assert.equal(statuses.filter((status) => status === API.wrong).length, 5);
@@ -204,20 +209,20 @@ for (const step of readStepsFrom('Limit wrong passwords across accounts', GUIDES
   describe(`failures after "${step.title}"`, () => {
     const file = withStatusOf(DJANGO, step.text);
 
-    it('stop after 100 accounts', async () => {
-      await using site = await startSite(file, DJANGO);
+    it('stop at the limit', async () => {
+      await using site = await startSite(scaledDown(file), DJANGO);
 
-      await tryAccounts(site, 100);
+      await tryAccounts(site, 10);
 
       assert.equal(await site.logIn('ada', 'wrong'), 429);
       assert.equal(await site.logIn('ada', 'right', NEIGHBOR), DJANGO.right);
     });
 
-    it('stop after 100 accounts if the attacker causes server errors', async () => {
-      await using site = await startSite(file, DJANGO);
+    it('stop at the limit if the attacker causes server errors', async () => {
+      await using site = await startSite(scaledDown(file), DJANGO);
       const guess = (i: number) => site.post(`csrf=x&username=u${i}&redirect_to[]=x`);
 
-      assert.equal(await countForwarded(105, guess), 100);
+      assert.equal(await countForwarded(15, guess), 10);
     });
 
     it('let an office log in at once, even after 99 typos', async () => {
@@ -244,10 +249,10 @@ for (const step of readStepsFrom('Limit wrong passwords across accounts', GUIDES
 
 for (const step of readStepsFrom('Ban attackers', GUIDES.login)) {
   it(`"${step.title}" closes only the login, until the ban is ended`, async () => {
-    await using site = await startSite(withStatusOf(DJANGO, step.text), DJANGO);
+    await using site = await startSite(withStatusOf(DJANGO, scaledDown(step.text)), DJANGO);
     const secondsToWait = async (): Promise<number> =>
       Number((await site.post('csrf=x&username=ada&password=right')).header('retry-after'));
-    await tryAccounts(site, 100);
+    await tryAccounts(site, 10);
 
     assert.equal(await site.logIn('ada', 'wrong'), 429);
 
@@ -261,10 +266,10 @@ for (const step of readStepsFrom('Ban attackers', GUIDES.login)) {
   });
 
   it(`"${step.title}" bans nobody during an outage`, async () => {
-    await using site = await startSite(step.text, API);
+    await using site = await startSite(scaledDown(step.text), API);
     const logIn = (i: number) => site.post(`csrf=x&username=u${i}&password=right`);
     site.database.isDown = true;
-    assert.equal(await countForwarded(110, logIn), 100);
+    assert.equal(await countForwarded(20, logIn), 10);
     site.database.isDown = false;
 
     // A ban would outlast the counter of `failures`.
@@ -310,8 +315,8 @@ describe(UNLOCK, () => {
   };
   for (const [name, commands] of Object.entries(shortcuts)) {
     it(`takes more than ${name} if the address is banned`, async () => {
-      await using site = await startSite(file, DJANGO);
-      await tryAccounts(site, 100);
+      await using site = await startSite(scaledDown(file), DJANGO);
+      await tryAccounts(site, 10);
       assert.equal(await site.logIn('ada', 'right'), 429);
       assert.match(await type(site, `sluice quota ${ATTACKER}`), /^attackers.*: banned/m);
 

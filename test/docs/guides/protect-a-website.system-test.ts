@@ -6,11 +6,17 @@ import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { Reply, RequestOptions } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
-import { configOf, GUIDES, readFinalFile, readStepsFrom } from '../../support/docs/guide.ts';
+import {
+  configOf,
+  GUIDES,
+  readFinalFile,
+  readStepsFrom,
+  withTenthOfRates,
+} from '../../support/docs/guide.ts';
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';
-import { runSluice } from '../../support/instances/gateway-process.ts';
+import { runInProcess } from '../../support/instances/command.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -92,6 +98,11 @@ async function startSite(file: string): Promise<Site> {
   };
 }
 
+/** Allows 30 pages instead of 300, and bans after 60 denials instead of 600. */
+function scaledDown(file: string): string {
+  return withTenthOfRates(file, '5m').replace(/\bafter: 600\b/, 'after: 60');
+}
+
 /** Sends a request several times, and counts the responses by status. */
 async function statusesOf(site: Site, times: number, visit?: Visit) {
   const counts: Record<number, number> = {};
@@ -126,9 +137,9 @@ describe(SHADOW, () => {
 for (const { title, text } of readStepsFrom(ENFORCE, GUIDE)) {
   describe(`the limits after "${title}"`, () => {
     it('count only GETs below the prefix as files', async () => {
-      await using site = await startSite(text);
+      await using site = await startSite(scaledDown(text));
 
-      assert.deepEqual(await statusesOf(site, 375, { path: '/static/a.png' }), { 200: 375 });
+      assert.deepEqual(await statusesOf(site, 38, { path: '/static/a.png' }), { 200: 38 });
       assert.equal(await limitOf(site, { path: '/static/a.png' }), 'files');
       assert.equal(await limitOf(site, { path: '/static/a.png', method: 'POST' }), 'pages');
       for (const path of ['/', '/login.css', '/static/../login', '/static/%2e%2e/login']) {
@@ -137,26 +148,25 @@ for (const { title, text } of readStepsFrom(ENFORCE, GUIDE)) {
     });
 
     it('ban only the IP address that keeps sending, until it is unblocked', async () => {
-      // The quota must not return on a slow machine.
-      await using site = await startSite(text.replace('300/1m', '300/5m'));
+      await using site = await startSite(scaledDown(text));
       const secondsToWait = async () => Number((await site.send()).header('retry-after'));
 
-      assert.deepEqual(await statusesOf(site, 898), { 200: 300, 429: 598 });
-      assert.ok((await secondsToWait()) < 400, 'the 599th denial starts no ban');
+      assert.deepEqual(await statusesOf(site, 88), { 200: 30, 429: 58 });
+      assert.ok((await secondsToWait()) < 400, 'the 59th denial starts no ban');
       await site.send();
       const seconds = await secondsToWait();
       assert.ok(seconds > 500 && seconds <= 660, `${seconds} s`);
       assert.equal((await site.send({ from: OTHER_VISITOR })).status, 200);
 
-      await runSluice(['unblock', VISITOR, '--admin', `127.0.0.1:${site.app.adminPort}`]);
+      await runInProcess(['unblock', VISITOR, '--admin', `127.0.0.1:${site.app.adminPort}`]);
       assert.equal((await site.send()).status, 200);
     });
   });
 }
 
 it('shadow mode undoes a limit and its bans', async () => {
-  await using site = await startSite(readFinalFile(GUIDE).replace('300/1m', '300/5m'));
-  await statusesOf(site, 1000);
+  await using site = await startSite(scaledDown(readFinalFile(GUIDE)));
+  await statusesOf(site, 100);
   assert.ok(Number((await site.send()).header('retry-after')) > 500);
 
   await site.edit(({ limits }) => {

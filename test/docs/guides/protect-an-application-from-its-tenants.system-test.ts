@@ -5,13 +5,13 @@ import { text } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import type { RequestOptions } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
-import { configOf, GUIDES, readStepsFrom } from '../../support/docs/guide.ts';
+import { configOf, GUIDES, readStepsFrom, withTenthOfRates } from '../../support/docs/guide.ts';
 import { startInProcess } from '../../support/instances/app.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
-/** Starts a file. The application holds requests for paths with `slow` until `finishAll`. */
+/** Starts a file with a tenth of its rates. Requests for `slow` paths last until `finishAll`. */
 async function startSite(file: string) {
   await using stack = new AsyncDisposableStack();
   const inProgress: ServerResponse[] = [];
@@ -21,11 +21,10 @@ async function startSite(file: string) {
     if (isSlow && message.url?.includes('slow')) inProgress.push(response);
     else response.end(body);
   });
-  const config = configOf(file, {
+  const config = configOf(withTenthOfRates(file), {
     'http://127.0.0.1:3000': application.url,
-    // On a busy machine, neither a wait nor a window may end during a test.
+    // On a busy machine, no wait may end during a test.
     'wait: 5s': 'wait: 200s',
-    '600/1m': '600/1h',
   });
   const app = stack.use(await startInProcess(config));
   stack.use(application);
@@ -55,10 +54,10 @@ async function assertAllServed(statuses: readonly Promise<number>[]): Promise<vo
 
 for (const step of readStepsFrom("Limit each tenant's rate", GUIDES.tenants)) {
   describe(`the rate after "${step.title}"`, () => {
-    it('allows each tenant 600 requests', async () => {
+    it('applies to each tenant', async () => {
       await using site = await startSite(step.text);
 
-      for (let i = 0; i < 600; i++) assert.equal(await site.send('noisy', '/'), 200);
+      for (let i = 0; i < 60; i++) assert.equal(await site.send('noisy', '/'), 200);
 
       assert.equal(await site.send('noisy', '/'), 429);
       assert.equal(await site.send('noisy', '/streams/events'), 429);

@@ -69,6 +69,14 @@ export function inMidMonth(file: string): string {
     .replaceAll('/1mo,', `/1mo, calendar: { ${firstDay} },`);
 }
 
+/**
+ * Divides each rate per minute by ten, so that a test needs few requests. The longer window keeps
+ * quota from returning on a slow machine. For example, `600/1m` becomes `60/1h`.
+ */
+export function withTenthOfRates(file: string, window = '1h'): string {
+  return file.replaceAll(/0\/1m\b/g, `/${window}`);
+}
+
 /** Returns the replacements that give a file a test's Redis, with a timeout for a busy machine. */
 export function redisAt(url: string): Readonly<Record<string, string>> {
   return {
