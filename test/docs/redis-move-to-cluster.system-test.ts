@@ -3,7 +3,9 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { readPage } from '../support/docs/markdown.ts';
 import { readAclRule } from '../support/docs/redis-acl-rule.ts';
-import type { Gateway } from '../support/instances/gateway-process.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -20,13 +22,15 @@ const API_KEYS = ['abc', 'def', 'ghi', 'jkl', 'mno', 'pqr'];
 /** Customers without requests. A list has 1,000 customers on a page. */
 const IDLE_KEYS = Array.from({ length: 1_200 }, (_, i) => `idle-${i}`);
 
+type Instance = AsyncDisposable & Pick<RunningApp, 'port' | 'adminPort' | 'adminUrl'>;
+
 interface UsageList {
   readonly usage: readonly { readonly key: string; readonly units: number }[];
   readonly incompleteSince?: string | null;
 }
 
 /** Runs the command of the guide that starts with these words, and returns its output. */
-async function run(start: string, gateway: Gateway, directory: string): Promise<string> {
+async function run(start: string, gateway: Instance, directory: string): Promise<string> {
   const block = readPage(GUIDE).blocks.find(({ text }) => text.startsWith(start));
   assert.ok(block, `the guide has no command "${start}"`);
 
@@ -37,7 +41,7 @@ async function run(start: string, gateway: Gateway, directory: string): Promise<
 }
 
 /** Starts an instance that grants each team two requests per month. */
-async function startInstance(redis: object, workers = 1): Promise<Gateway> {
+async function startInstance(redis: object, workers = 1): Promise<Instance> {
   const monthly = { key: 'customer:team', whenMissing: 'deny', rate: '2/1mo', calendar: MID_MONTH };
   const config = {
     workers,
@@ -46,20 +50,20 @@ async function startInstance(redis: object, workers = 1): Promise<Gateway> {
     routes: [{ respond: { body: 'ok' }, requireCustomer: true, limits: ['monthly'] }],
     limits: { monthly },
   };
-  const gateway = await startAsChildProcess({ config });
+  const gateway = await (workers === 1 ? startInProcess(config) : startAsChildProcess({ config }));
   await eventually('the instance is ready', async () => {
     return (await fetch(`${gateway.adminUrl}/readyz`)).ok;
   });
   return gateway;
 }
 
-async function readUsage(gateway: Gateway): Promise<UsageList> {
+async function readUsage(gateway: Instance): Promise<UsageList> {
   const list = await new Client(gateway).admin<UsageList>('GET', '/v1/limits/monthly/usage');
   return { ...list, usage: list.usage.toSorted((a, b) => a.key.localeCompare(b.key)) };
 }
 
-async function listCustomers({ adminUrl }: Gateway): Promise<string> {
-  return (await runSluice(['customer', 'list', '--admin', adminUrl])).stdout;
+async function listCustomers({ adminUrl }: Instance): Promise<string> {
+  return (await runInProcess(['customer', 'list', '--admin', adminUrl])).stdout;
 }
 
 /** Lets each team use half of its quota, saves a backup, and destroys Redis and the instance. */
@@ -80,7 +84,7 @@ async function useAndBackUp(directory: string): Promise<UsageList & { customers:
 }
 
 /** Asserts that an instance enforces what {@link useAndBackUp} has left. */
-async function assertEnforces(gateway: Gateway): Promise<void> {
+async function assertEnforces(gateway: Instance): Promise<void> {
   const sluice = new Client(gateway);
   await eventually('the instance has all records', async () => {
     return (await listCustomers(gateway)).split('\n').length > IDLE_KEYS.length + API_KEYS.length;

@@ -11,8 +11,7 @@ import type {
 } from '../../support/inputs/credential-spellings.ts';
 import { CREDENTIAL_SPELLINGS } from '../../support/inputs/credential-spellings.ts';
 import { LOGIN_SPELLINGS } from '../../support/inputs/path-spellings.ts';
-import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { FrameworkName } from '../../support/servers/frameworks.ts';
 import { FRAMEWORKS, startFramework } from '../../support/servers/frameworks.ts';
 
@@ -84,8 +83,6 @@ const hostOf = (kind: CredentialKind): string => `${kind.replace(/[^a-z]/g, '-')
 
 /** `login: 5/1h` for each address, 5/1h for each credential, and everything else unlimited. */
 const configOf = (port: number): object => ({
-  listen: '127.0.0.1:0',
-  admin: { listen: '127.0.0.1:0' },
   log: { access: 'off' },
   upstreams: { app: { servers: [`http://127.0.0.1:${port}`] } },
   routes: [
@@ -124,7 +121,7 @@ async function checkPaths(name: FrameworkName, appPort: number, port: number): P
     assert.notEqual((await postLogin(port, path)).text, 'login', path);
 }
 
-async function checkCredential(kind: CredentialKind, { port }: Gateway): Promise<void> {
+async function checkCredential(kind: CredentialKind, port: number): Promise<void> {
   const send = async (spelling: CredentialSpelling | undefined, other: string) => {
     assert.ok(spelling);
     const { query, headers } = spelling.request(VALUE, other);
@@ -168,10 +165,10 @@ async function checkBodies(port: number): Promise<void> {
 for (const name of FRAMEWORKS) {
   test(`${name}: every spelling is limited`, async (t) => {
     await using app = await startFramework(name);
-    await using gateway = await startAsChildProcess({ config: configOf(app.port) });
+    await using gateway = await startInProcess(configOf(app.port));
     await t.test('of a path', () => checkPaths(name, app.port, gateway.port));
     await t.test('of a field in the body', () => checkBodies(gateway.port));
-    for (const kind of KINDS) await t.test(`of ${kind}`, () => checkCredential(kind, gateway));
+    for (const kind of KINDS) await t.test(`of ${kind}`, () => checkCredential(kind, gateway.port));
   });
 }
 
@@ -181,9 +178,7 @@ test('Rails: an escaped dot stays a part of the ID', async () => {
     { match: { path: '/api/*' }, upstream: 'app', replacePrefix: '/' },
     { upstream: 'app' },
   ];
-  await using gateway = await startAsChildProcess({
-    config: { ...configOf(app.port), routes, limits: {} },
-  });
+  await using gateway = await startInProcess({ ...configOf(app.port), routes, limits: {} });
   const remove = async (path: string) =>
     (await request({ port: gateway.port, method: 'DELETE', path })).text();
 
@@ -203,9 +198,7 @@ test('Express: an escaped dot in an open path does not reach a denied handler', 
     { routes: [{ match: open, upstream: 'app' }, closed], limits: { closed: { deny: true } } },
     { routes: [closed], limits: { closed: { deny: true, except: open } } },
   ]) {
-    await using gateway = await startAsChildProcess({
-      config: { ...configOf(app.port), ...rules },
-    });
+    await using gateway = await startInProcess({ ...configOf(app.port), ...rules });
     assert.equal((await request({ port: gateway.port, path })).text(), 'robots');
     assert.equal((await request({ port: gateway.port, path: '/site/other' })).status, 403);
   }
