@@ -13,10 +13,12 @@ interface Finding {
 
 /** One line per violation. */
 export async function accessibilityErrors(page: Page): Promise<string[]> {
-  await page.evaluate(SOURCE);
+  if (!(await page.evaluate('"axe" in window'))) await page.evaluate(SOURCE);
   const tags = ['wcag2a', 'wcag2aa', 'wcag21a', 'wcag21aa', 'wcag22aa', 'best-practice'];
+  // By default, axe-core also describes each element that has passed a rule.
+  const options = { runOnly: tags, resultTypes: ['violations'] };
   const findings = (await page.evaluate(
-    `axe.run(document, { runOnly: ${JSON.stringify(tags)} }).then((result) => result.violations)`,
+    `axe.run(document, ${JSON.stringify(options)}).then((result) => result.violations)`,
   )) as readonly Finding[];
   return findings.flatMap(({ id, help, nodes }) =>
     nodes.map(

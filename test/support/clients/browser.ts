@@ -6,6 +6,7 @@ import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapsh
 import { verdictOf } from '../../../src/extensions/dashboard/status/rules/verdict.ts';
 import { requireServer } from '../servers/servers.ts';
 import { PATIENCE_MS } from '../time/patience.ts';
+import { useDashboardBundle } from './dashboard-bundle.ts';
 
 export interface BrowserPage extends AsyncDisposable {
   readonly page: Page;
@@ -21,6 +22,8 @@ export interface PageOptions extends BrowserContextOptions {
   readonly ignoresSlowRedis?: boolean;
   /** Whether the dashboard names overloaded instances, which a loaded machine can cause. */
   readonly showsOverload?: boolean;
+  /** Whether the dashboard loads each of its modules from the instance, instead of a bundle. */
+  readonly loadsModules?: boolean;
 }
 
 /**
@@ -100,6 +103,9 @@ export async function startBrowser(): Promise<Browser> {
   const args = process.getuid?.() === 0 ? ['--no-sandbox'] : [];
   // Chromium would otherwise look up the services of its maker.
   args.push('--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.*');
+  // An emulated GPU and optimizing compilers cost more CPU time than they save in a short test.
+  args.push('--disable-gpu', '--disable-software-rasterizer');
+  args.push('--js-flags=--no-opt --no-maglev --single-threaded --min-semi-space-size=32');
   return chromium.launch({ executablePath: requireServer('chromium'), args, timeout: PATIENCE_MS });
 }
 
@@ -107,7 +113,7 @@ export async function startBrowser(): Promise<Browser> {
 export async function openPage(
   browser: Browser,
   url: string,
-  { ignoresSlowRedis = false, showsOverload = false, ...options }: PageOptions = {},
+  { ignoresSlowRedis, showsOverload, loadsModules, ...options }: PageOptions = {},
 ): Promise<BrowserPage> {
   const context = await browser.newContext({ viewport: { width: 1440, height: 900 }, ...options });
   context.setDefaultTimeout(PATIENCE_MS);
@@ -149,6 +155,7 @@ export async function openPage(
     return JSON.stringify({ ...snapshot, verdict: verdictOf(snapshot) });
   });
   await page.addInitScript(IGNORE_LOAD);
+  if (!loadsModules) await useDashboardBundle(page);
   await page.goto(url);
 
   const close = async (): Promise<void> => {

@@ -2,13 +2,13 @@
 
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser } from 'playwright-core';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import type { RunningApp } from '../../../support/instances/app.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
-import { eventually } from '../../../support/time/eventually.ts';
+import { shows } from './operator.ts';
 
 /** Starts an instance with one limit, which all requests use. */
 function startWith(limit: object, route: object = {}): Promise<RunningApp> {
@@ -28,10 +28,6 @@ async function send({ port }: RunningApp, key: string, times: number): Promise<n
   return statuses;
 }
 
-async function expectText(page: Page, selector: string, text: RegExp): Promise<void> {
-  await eventually(String(text), async () => text.test(await textOf(page, selector)));
-}
-
 describe('clients on the dashboard', () => {
   let browser: Browser;
 
@@ -47,7 +43,7 @@ describe('clients on the dashboard', () => {
 
     await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
     const { page, errors } = watched;
-    await expectText(page, '#limit-totals', /^20 requests, 10 would be throttled \(50%\)$/);
+    await shows(page, '#limit-totals', /^20 requests, 10 would be throttled \(50%\)$/);
     assert.match(await textOf(page, '#limit thead'), /Would be throttled/);
     assert.equal(await page.locator('#limit tbody tr').count(), 5);
     assert.equal(await textOf(page, '#limit .remainder'), 'Not listed: 3 requests');
@@ -61,22 +57,22 @@ describe('clients on the dashboard', () => {
     const { page, errors } = watched;
 
     await page.click('#limit .key');
-    await expectText(page, '#client-quota', /0 of 2 left/);
+    await shows(page, '#client-quota', /0 of 2 left/);
     assert.equal(await page.inputValue('#c-rate'), '2/1h, 40/1d');
     await page.fill('#c-rate', '3/1h, 40/1d');
     await page.keyboard.press('Enter');
-    await expectText(page, '#rate-state', /^Override: 3\/1h and 40\/1d, until 20/);
+    await shows(page, '#rate-state', /^Override: 3\/1h and 40\/1d, until 20/);
     assert.deepEqual(await send(app, 'ada', 2), [200, 429]);
     assert.deepEqual(await send(app, 'bob', 3), [200, 200, 429]);
 
     await page.click('#rate-remove');
-    await expectText(page, '#client-quota', /0 of 2 left/);
+    await shows(page, '#client-quota', /0 of 2 left/);
     assert.equal(await textOf(page, '#rate-state'), '');
     assert.deepEqual(errors, []);
 
     await page.fill('#c-rate', 'often');
     await page.click('#rate-set');
-    await expectText(page, '#client-error', /often/);
+    await shows(page, '#client-error', /often/);
   });
 
   it('replaces neither an override of the file nor one that lasts longer', async () => {
@@ -86,7 +82,7 @@ describe('clients on the dashboard', () => {
     await using watched = await openPage(browser, `${app.adminUrl}/#/limits/api`);
     const { page } = watched;
     const setRate = async (hours: string): Promise<void> => {
-      await expectText(page, '#client-quota', /left/);
+      await shows(page, '#client-quota', /left/);
       await page.fill('#c-rate', '3/1h');
       await page.selectOption('#c-rate-hours', hours);
       await page.click('#rate-set');
@@ -94,14 +90,14 @@ describe('clients on the dashboard', () => {
 
     await page.click('#limit .key[title="/agreed"]');
     await setRate('1');
-    await expectText(page, '#client-error', /Nothing was changed.*configuration file/);
+    await shows(page, '#client-error', /Nothing was changed.*configuration file/);
     await page.click('#client-close');
 
     await page.click('#limit .key[title="/a*"]');
     await setRate('24');
-    await expectText(page, '#rate-state', /^Override: 3\/1h/);
+    await shows(page, '#rate-state', /^Override: 3\/1h/);
     await setRate('1');
-    await expectText(page, '#client-error', /Nothing was changed.*lasts longer/);
+    await shows(page, '#client-error', /Nothing was changed.*lasts longer/);
   });
 
   it('shows a ban, and ends it by a reset', async () => {
@@ -110,11 +106,11 @@ describe('clients on the dashboard', () => {
     await using watched = await openPage(browser, `${app.adminUrl}/#/overview`);
     const { page, errors } = watched;
 
-    await expectText(page, '#throttled', /2 requests, banned/);
+    await shows(page, '#throttled', /2 requests, banned/);
     await page.click('#throttled .key');
-    await expectText(page, '#client-quota', /^Banned for another/);
+    await shows(page, '#client-quota', /^Banned for another/);
     await page.click('#client-reset');
-    await expectText(page, '#client-quota', /^1 of 1 left/);
+    await shows(page, '#client-quota', /^1 of 1 left/);
     assert.deepEqual(await send(app, 'ada', 1), [200]);
     assert.deepEqual(errors, []);
   });
@@ -126,11 +122,11 @@ describe('clients on the dashboard', () => {
     const { page, errors } = watched;
 
     await page.click('#throttled .key');
-    await expectText(page, '#client-quota', /^Banned for another .*, until 20.* UTC/);
+    await shows(page, '#client-quota', /^Banned for another .*, until 20.* UTC/);
     await page.click('#client-lift');
-    await expectText(page, '#client-quota', /^0 of 1 left/);
+    await shows(page, '#client-quota', /^0 of 1 left/);
     assert.equal(await page.isVisible('#client-lift'), false);
-    await expectText(page, '#throttled', /1 request(?!, banned)/);
+    await shows(page, '#throttled', /1 request(?!, banned)/);
     assert.deepEqual(errors, []);
   });
 
@@ -141,16 +137,16 @@ describe('clients on the dashboard', () => {
     await using watched = await openPage(browser, `${app.adminUrl}/#/overview`);
     const { page, errors } = watched;
 
-    await expectText(page, '#throttled', /1 request, banned for \d/);
+    await shows(page, '#throttled', /1 request, banned for \d/);
     await openView(page, 'Clients');
-    await expectText(page, '#busiest-rows', /banned for \d/);
+    await shows(page, '#busiest-rows', /banned for \d/);
     await openView(page, 'Overview');
     await page.click('#throttled .key');
     await page.click('#client-lift');
-    await expectText(page, '#throttled', /1 request(?!, banned)/);
+    await shows(page, '#throttled', /1 request(?!, banned)/);
     await page.keyboard.press('Escape');
     await openView(page, 'Clients');
-    await expectText(page, '#busiest-rows', /^(?!.*banned).+/);
+    await shows(page, '#busiest-rows', /^(?!.*banned).+/);
     assert.deepEqual(await send(app, 'ada', 1), [200]);
     assert.deepEqual(errors, []);
   });
@@ -162,7 +158,7 @@ describe('clients on the dashboard', () => {
     const { page } = watched;
 
     await page.click('#limit .key');
-    await expectText(page, '#client-quota', /^Would be banned/);
+    await shows(page, '#client-quota', /^Would be banned/);
     assert.equal(await page.isVisible('#client-lift'), false);
     assert.equal(await page.locator('#throttled li').count(), 0);
   });
@@ -174,12 +170,12 @@ describe('clients on the dashboard', () => {
     const { page, errors } = watched;
 
     await page.click('#limit .key');
-    await expectText(page, '#client-quota', /of 8 left/);
+    await shows(page, '#client-quota', /of 8 left/);
     assert.equal(await page.inputValue('#c-client'), `credential=${hashText('ada')}`);
     await page.press('#c-reason', 'Enter');
     await page.fill('#c-rate', '2');
     await page.click('#rate-set');
-    await expectText(page, '#rate-state', /^Override: 2 in flight/);
+    await shows(page, '#rate-state', /^Override: 2 in flight/);
     assert.deepEqual(await send(app, 'ada', 1), [200]);
     assert.deepEqual(errors, []);
   });
@@ -192,7 +188,7 @@ describe('clients on the dashboard', () => {
 
     await page.click('#limit .key');
     assert.equal(await textOf(page, '#client-id'), 'api: 127.0.0.0/24');
-    await expectText(page, '#client-quota', /4 of 5 left/);
+    await shows(page, '#client-quota', /4 of 5 left/);
     assert.equal(await page.inputValue('#c-client'), '');
   });
 
@@ -203,6 +199,6 @@ describe('clients on the dashboard', () => {
 
     await watched.page.click('#explain button');
     const facts = /Priority high .*Wait at most 3\.0 s Fair is queued as client 127\.0\.0\.1/;
-    await expectText(watched.page, '#explained', facts);
+    await shows(watched.page, '#explained', facts);
   });
 });

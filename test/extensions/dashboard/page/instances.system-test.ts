@@ -14,6 +14,7 @@ import { LIMIT_SUMMARY, startAdminOnly } from '../../../support/instances/admin-
 import { startPeerFleet, TOKEN } from '../../../support/instances/peer-fleet.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { eventually } from '../../../support/time/eventually.ts';
+import { shows } from './operator.ts';
 
 /** The dashboard shows this time as "100 d 20 h ago", which is wider than its column on a phone. */
 const AT = Date.now() - (100 * 24 + 20) * 3_600_000;
@@ -254,24 +255,18 @@ describe('the table of instances', () => {
     await page.waitForSelector('#peers table');
     const inState = (state: string | RegExp): Promise<number> =>
       page.locator('#peers td', { hasText: state }).count();
-    await eventually('all four have answered', async () =>
-      /No problems .*, 4 instances/.test(await textOf(page, '#status')),
-    );
+    await shows(page, '#status', /No problems .*, 4 instances/);
     assert.equal(await inState('alive'), 3);
     await eventually('each has a lag', async () => (await inState(/\d\s[µm]s/)) === 4);
     await eventually('there is a leader', async () => (await inState('partitions')) > 0);
     await last.gateway.kill9();
     // Its port refuses connections, which proves that the instance has stopped.
     await eventually('it is gone', async () => (await inState('gone')) === 1);
-    await eventually('three are left', async () =>
-      /No problems .*, 3 instances/.test(await textOf(page, '#status')),
-    );
+    await shows(page, '#status', /No problems .*, 3 instances/);
     const frozen = fleet.instances[1];
     frozen?.gateway.signal('SIGSTOP');
     try {
-      await eventually('it is lost', async () =>
-        /1 of 3 instances are unreachable/.test(await textOf(page, '#status')),
-      );
+      await shows(page, '#status', /1 of 3 instances are unreachable/);
       assert.equal(await inState('dead'), 1);
     } finally {
       frozen?.gateway.signal('SIGCONT');

@@ -47,9 +47,10 @@ export async function blockedIn(app: RunningApp): Promise<string[]> {
   return clients.map(({ client }) => client);
 }
 
-/** Waits until the text of an element matches. */
+/** Waits until the text of an element matches. The page gets new data only every two seconds. */
 export async function shows(page: Page, selector: string, text: RegExp): Promise<void> {
-  await eventually(selector, async () => assert.match(await textOf(page, selector), text) ?? true);
+  const isShown = async () => assert.match(await textOf(page, selector), text) ?? true;
+  await eventually(selector, isShown, { every: 250 });
 }
 
 export async function search(page: Page, text: string): Promise<void> {

@@ -2,26 +2,20 @@
 import assert from 'node:assert/strict';
 import { hostname } from 'node:os';
 import { after, before, describe, it } from 'node:test';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser } from 'playwright-core';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { request } from '../../../support/clients/http.ts';
 import { startInProcess } from '../../../support/instances/app.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
-import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE } from '../../../support/time/patience.ts';
+import { shows } from './operator.ts';
 
 const LISTENERS = {
   listen: '127.0.0.1:0',
   admin: { listen: '127.0.0.1:0' },
   log: { level: 'warn', access: 'off' },
 };
-
-async function shows(page: Page, selector: string, pattern: RegExp): Promise<void> {
-  await eventually(`${selector} shows ${pattern}`, async () =>
-    pattern.test(await textOf(page, selector)),
-  );
-}
 
 /**
  * An expression for the browser: whether the chart of latency has the color of its marks. It reads

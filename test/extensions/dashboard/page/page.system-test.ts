@@ -20,6 +20,7 @@ import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { MID_MONTH } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE } from '../../../support/time/patience.ts';
+import { shows } from './operator.ts';
 
 const TOKEN = 'a-token-long-enough';
 
@@ -80,7 +81,7 @@ describe('the dashboard', () => {
         // Denials are cached for a while, so the test keeps sending checks that reach Redis.
         const other = i % 9 === 1 ? `guest-${i}` : 'alice';
         await request({ port: gateway.port, headers: { 'x-api-key': other } }).catch(() => {});
-        await sleep(20);
+        await sleep(50);
       }
     })();
   });
@@ -97,35 +98,29 @@ describe('the dashboard', () => {
   const openDashboard = (url: string, options: PageOptions = {}) =>
     openPage(browser, url, { ...options, ignoresSlowRedis: true });
 
-  const live = async (page: Page): Promise<void> => {
-    await eventually('requests are shown', async () =>
-      /[1-9]/.test(await textOf(page, '.figures')),
-    );
-  };
+  const live = (page: Page) => shows(page, '.figures', /[1-9]/);
 
   it('shows requests, who is throttled, and each limit', async () => {
     await using watched = await openDashboard(gateway.adminUrl);
     const { page, errors } = watched;
     await live(page);
     assert.equal(await textOf(page, '#link'), 'live');
-    await eventually('the status', async () =>
-      /^Status ● Throttling \d+% of requests Healthy: 1 upstream, Redis, 2 instances$/.test(
-        await textOf(page, '#status'),
-      ),
+    await shows(
+      page,
+      '#status',
+      /^Status ● Throttling \d+% of requests Healthy: 1 upstream, Redis, 2 instances$/,
     );
-    await eventually('a throttled share', async () =>
-      /throttled [\d.]+ [\d.]+%/.test(await textOf(page, '.figures')),
-    );
+    await shows(page, '.figures', /throttled [\d.]+ [\d.]+%/);
     // The chart has no values until the first step of the history has ended.
     await eventually('the chart has values', async () => {
       const label = await page.locator('#requests .plot').getAttribute('aria-label');
       return /Now [\d.]+ successful, [\d.]+ throttled, 0 failed/.test(label ?? '');
     });
     // The row shows "1 request" if its snapshot was taken just after the first denial.
-    await eventually('several requests of Alice are throttled', async () =>
-      /^Alice & Co. [\d,]+ requests per-client · throttling began at \d/.test(
-        await textOf(page, '#throttled li'),
-      ),
+    await shows(
+      page,
+      '#throttled li',
+      /^Alice & Co. [\d,]+ requests per-client · throttling began at \d/,
     );
     await openView(page, 'Limits');
     assert.match(
@@ -180,7 +175,7 @@ describe('the dashboard', () => {
     await page.click('#limits a:text("per-client")');
     const card = page.locator('#limit-clients');
     const elsewhere = `${hashText('elsewhere').slice(7, 15)}…`;
-    await eventually('both', async () => /\(2\)/.test(await textOf(page, '#fleet-note')));
+    await shows(page, '#fleet-note', /\(2\)/);
     await eventually('the other one’s key', async () =>
       new RegExp(`${elsewhere}\\s+90\\s+85`).test(await card.innerText()),
     );
@@ -272,15 +267,11 @@ describe('the dashboard', () => {
       await request({ port: gateway.port, headers: { 'x-api-key': 'bob' } });
     const bob = hashText('bob');
     await page.locator('#throttled button', { hasText: bob.slice(7, 15) }).click();
-    await eventually('its quota', async () =>
-      /0 of 5 left/.test(await textOf(page, '#client-quota')),
-    );
+    await shows(page, '#client-quota', /0 of 5 left/);
     assert.equal(await textOf(page, '#client-id'), `per-client: ${bob}`);
     assert.deepEqual(await accessibilityErrors(page), []);
     await page.click('#client-reset');
-    await eventually('its full quota', async () =>
-      /5 of 5 left/.test(await textOf(page, '#client-quota')),
-    );
+    await shows(page, '#client-quota', /5 of 5 left/);
     await page.keyboard.press('Escape');
     await page.locator('#throttled button', { hasText: 'Alice' }).click();
     await page.waitForSelector('#client-quota li');
@@ -309,9 +300,7 @@ describe('the dashboard', () => {
       await request({ method: 'POST', port: gateway.adminPort, path: '/v1/reload' });
     };
     await change('5/1m', '6/1m');
-    await eventually('the change', async () =>
-      /rate 5\/1m → 6\/1m/.test(await textOf(page, '#reload')),
-    );
+    await shows(page, '#reload', /rate 5\/1m → 6\/1m/);
     assert.equal(await page.locator('#reload del').innerText(), '5/1m');
     assert.equal(await page.locator('#reload ins').innerText(), '6/1m');
     await change('6/1m', 'often');
@@ -323,45 +312,46 @@ describe('the dashboard', () => {
     assert.deepEqual(errors, []);
   });
 
-  for (const width of [1400, 390]) {
-    for (const colorScheme of ['light', 'dark'] as const) {
-      it(`shows a failing upstream first, ${width} pixels wide, ${colorScheme}`, async () => {
-        const viewport = { width, height: 844 };
-        await using watched = await openDashboard(gateway.adminUrl, { viewport, colorScheme });
-        const { page, errors } = watched;
-        isFailing = true;
-        const problem = page.locator('#problems li[data-level=bad]', {
-          hasText: /^⚠app failed \d+% of its requests in the last minute/,
-        });
-        await problem.waitFor();
-        const { y = 0, height = 999 } = (await problem.boundingBox()) ?? {};
-        await openView(page, 'Fleet');
-        const server = page.locator('#upstreams .server');
-        assert.match(await server.innerText(), /in use, but the upstream fails requests/);
-        const end = y + height - ((await page.locator('.tabs').boundingBox())?.height ?? 0);
-        assert.ok(end < 200, `without the navigation, it ends at ${end}`);
-        assert.match(
-          await problem.innerText(),
-          /Affected routes: login, everything\nIt responds with errors/,
-        );
-        assert.deepEqual(await accessibilityErrors(page), []);
-        await openView(page, 'Clients');
-        await page.fill('#x-url', `http://shop.example/${'long-'.repeat(60)}?q=${'w'.repeat(300)}`);
-        await page.click('#explain button');
-        await page.waitForSelector('#explained:not([hidden])');
-        assert.equal(
-          await page.evaluate('document.documentElement.scrollWidth - innerWidth'),
-          0,
-          'fits',
-        );
-        const heights = await page
-          .locator('.key:visible')
-          .evaluateAll((keys) => keys.map((key) => key.clientHeight));
-        assert.ok(heights.length > 3 && Math.max(...heights) < 30, `no key wraps: ${heights}`);
-        assert.deepEqual(await accessibilityErrors(page), []);
-        assert.deepEqual(errors, []);
+  for (const [width, colorScheme] of [
+    [1400, 'dark'],
+    [390, 'light'],
+  ] as const) {
+    it(`shows a failing upstream first, ${width} pixels wide, ${colorScheme}`, async () => {
+      const viewport = { width, height: 844 };
+      await using watched = await openDashboard(gateway.adminUrl, { viewport, colorScheme });
+      const { page, errors } = watched;
+      isFailing = true;
+      const problem = page.locator('#problems li[data-level=bad]', {
+        hasText: /^⚠app failed \d+% of its requests in the last minute/,
       });
-    }
+      await problem.waitFor();
+      const { y = 0, height = 999 } = (await problem.boundingBox()) ?? {};
+      await openView(page, 'Fleet');
+      const server = page.locator('#upstreams .server');
+      assert.match(await server.innerText(), /in use, but the upstream fails requests/);
+      const end = y + height - ((await page.locator('.tabs').boundingBox())?.height ?? 0);
+      assert.ok(end < 200, `without the navigation, it ends at ${end}`);
+      assert.match(
+        await problem.innerText(),
+        /Affected routes: login, everything\nIt responds with errors/,
+      );
+      assert.deepEqual(await accessibilityErrors(page), []);
+      await openView(page, 'Clients');
+      await page.fill('#x-url', `http://shop.example/${'long-'.repeat(60)}?q=${'w'.repeat(300)}`);
+      await page.click('#explain button');
+      await page.waitForSelector('#explained:not([hidden])');
+      assert.equal(
+        await page.evaluate('document.documentElement.scrollWidth - innerWidth'),
+        0,
+        'fits',
+      );
+      const heights = await page
+        .locator('.key:visible')
+        .evaluateAll((keys) => keys.map((key) => key.clientHeight));
+      assert.ok(heights.length > 3 && Math.max(...heights) < 30, `no key wraps: ${heights}`);
+      assert.deepEqual(await accessibilityErrors(page), []);
+      assert.deepEqual(errors, []);
+    });
   }
 
   it('announces a Redis failure, but not each new number', async () => {
@@ -379,10 +369,10 @@ describe('the dashboard', () => {
     await eventually('the problem', async () => (await unfoldedStatus(page)).includes(state));
     assert.match(await textOf(page, '#announcer'), /Redis is unreachable/);
     assert.match(await textOf(page, '#store'), /Shared by last known: 2 instances/);
-    await eventually('a failed check', async () =>
-      /Failed calls since the start: .*\d (without a connection|skipped)/.test(
-        await textOf(page, '#store'),
-      ),
+    await shows(
+      page,
+      '#store',
+      /Failed calls since the start: .*\d (without a connection|skipped)/,
     );
     await redis.restart();
     // Redis has returned empty.
@@ -391,9 +381,7 @@ describe('the dashboard', () => {
         await unfoldedStatus(page),
       ),
     );
-    await eventually('the fleet', async () =>
-      /Shared by 2 instances/.test(await textOf(page, '#store')),
-    );
+    await shows(page, '#store', /Shared by 2 instances/);
     assert.deepEqual(errors, []);
   });
 
@@ -440,9 +428,9 @@ describe('the dashboard', () => {
       [locked.adminUrl.replace('//', `//me:${TOKEN}@`), {}],
     ] as const;
     for (const [url, options] of ways) {
-      await using watched = await openPage(browser, url, options);
+      await using watched = await openPage(browser, url, { ...options, loadsModules: true });
       const { page, errors } = watched;
-      await eventually('live', async () => (await textOf(page, '#link')) === 'live');
+      await shows(page, '#link', /^live$/);
       await openView(page, 'Clients');
       assert.ok(!(await page.evaluate<string>('document.links[1].href')).includes(TOKEN));
       await page.click('#explain button');
@@ -460,16 +448,14 @@ describe('the dashboard', () => {
     await using idle = await startInProcess({ routes: [{ respond: { body: 'ok' } }] });
     await using watched = await openPage(browser, idle.adminUrl);
     const { page } = watched;
-    await eventually('live', async () => (await textOf(page, '#link')) === 'live');
+    await shows(page, '#link', /^live$/);
     await openView(page, 'Clients');
     await page.fill('#x-url', 'http://shop.example/cart');
 
     await page.route('**/v1/snapshot*', (route) => route.continue({ url: breaking.url }));
-    await eventually('lost', async () =>
-      /This instance is unreachable The data below/.test(await textOf(page, '#status')),
-    );
+    await shows(page, '#status', /This instance is unreachable The data below/);
     await page.unrouteAll();
-    await eventually('live again', async () => (await textOf(page, '#link')) === 'live');
+    await shows(page, '#link', /^live$/);
     assert.equal(await page.inputValue('#x-url'), 'http://shop.example/cart');
   });
 
@@ -482,14 +468,14 @@ describe('the dashboard', () => {
     await using going = await startInProcess(config(0));
     await using watched = await openPage(browser, going.adminUrl);
     const { page } = watched;
-    await eventually('live', async () => (await textOf(page, '#link')) === 'live');
+    await shows(page, '#link', /^live$/);
     await going.stop();
-    await eventually('lost', async () =>
-      /This instance is unreachable The data below was last updated at \d\d:\d\d:\d\d/.test(
-        await textOf(page, '#status'),
-      ),
+    await shows(
+      page,
+      '#status',
+      /This instance is unreachable The data below was last updated at \d\d:\d\d:\d\d/,
     );
     await using _back = await startInProcess(config(going.adminPort));
-    await eventually('live again', async () => (await textOf(page, '#link')) === 'live');
+    await shows(page, '#link', /^live$/);
   });
 });

@@ -1,7 +1,7 @@
 /** The search field of the dashboard, in a browser. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser } from 'playwright-core';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
@@ -12,6 +12,7 @@ import { startShop } from '../../../support/instances/shop.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE } from '../../../support/time/patience.ts';
+import { search, shows } from './operator.ts';
 
 const KEY = 'sk.live-Secret';
 
@@ -46,15 +47,6 @@ async function status({ port }: RunningApp): Promise<number> {
   return (await request({ port, headers: { 'x-api-key': KEY } })).status;
 }
 
-async function expectText(page: Page, selector: string, text: RegExp): Promise<void> {
-  await eventually(String(text), async () => text.test(await textOf(page, selector)));
-}
-
-async function search(page: Page, text: string): Promise<void> {
-  await page.fill('#search-text', text);
-  await page.keyboard.press('Enter');
-}
-
 describe('the search on the dashboard', () => {
   let browser: Browser;
 
@@ -75,14 +67,14 @@ describe('the search on the dashboard', () => {
 
     await search(page, 'Acme Corp');
     const shown = /Denied by api: 1 request, at .* UTC from 127\.0\.0\.1 .* 0 of 2 left/;
-    await expectText(page, '#search-matches', shown);
-    await expectText(page, '#search-matches', /can leave gaps/);
+    await shows(page, '#search-matches', shown);
+    await shows(page, '#search-matches', /can leave gaps/);
 
     await search(page, 'Acme staging');
-    await expectText(page, '#search-matches', /No denials recorded in the last 24 hours/);
+    await shows(page, '#search-matches', /No denials recorded in the last 24 hours/);
 
     await search(page, '127.0.0.1');
-    await expectText(page, '#search-matches', /see the log, .* only for registered customers/);
+    await shows(page, '#search-matches', /see the log, .* only for registered customers/);
   });
 
   it('says first that a full Redis does not decide, in the list and in the dialog', async () => {
@@ -98,11 +90,11 @@ describe('the search on the dashboard', () => {
 
     const warning = /^Warning: the stored counters of api do not decide .*OOM/;
     await search(page, 'Acme staging');
-    await expectText(page, '#search-error', warning);
-    await expectText(page, '#search-matches', /1 of 1 left/);
+    await shows(page, '#search-error', warning);
+    await shows(page, '#search-matches', /1 of 1 left/);
 
     await page.getByRole('button', { name: 'Details… Acme staging in api' }).click();
-    await expectText(page, '#client-quota', warning);
+    await shows(page, '#client-quota', warning);
   });
 
   it('finds a client by label, key, hash and address, and fits a phone', async () => {
@@ -118,21 +110,21 @@ describe('the search on the dashboard', () => {
     ] as const) {
       await search(page, text);
       const shown = `^Acme Corp Matched by ${matchedBy} · plan pro .* Banned for .* 0 of 2 left`;
-      await expectText(page, '#search-matches', new RegExp(shown));
+      await shows(page, '#search-matches', new RegExp(shown));
     }
     assert.equal(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), 0);
     assert.deepEqual(await accessibilityErrors(page), []);
 
     await search(page, '127.0.0.1');
-    await expectText(page, '#search-matches', /Matched by IP address .* of 100 left/);
+    await shows(page, '#search-matches', /Matched by IP address .* of 100 left/);
 
     await search(page, 'Acme');
-    await expectText(page, '#search-summary', /^2 clients match/);
+    await shows(page, '#search-summary', /^2 clients match/);
     await page.click('[aria-label="Show quota Acme staging"]');
-    await expectText(page, '#search-matches', /^Acme staging .* 1 of 1 left/);
+    await shows(page, '#search-matches', /^Acme staging .* 1 of 1 left/);
 
     await search(page, 'Acme Crop');
-    await expectText(page, '#search-summary', /^No customer and no counter matches\.$/);
+    await shows(page, '#search-summary', /^No customer and no counter matches\.$/);
     assert.equal(await textOf(page, '#search-matches'), '');
     assert.deepEqual(errors, []);
   });
@@ -149,19 +141,19 @@ describe('the search on the dashboard', () => {
     const { page, errors } = watched;
 
     await search(page, 'acme corp');
-    await expectText(page, '#search-matches', /^<i>Acme Corp .* plan pro .* 9 of 9 left/);
+    await shows(page, '#search-matches', /^<i>Acme Corp .* plan pro .* 9 of 9 left/);
     await page.click('[aria-label="Details… <i>Acme Corp in api"]');
     await eventually(
       'the ID of the team',
       async () => (await page.inputValue('#c-client')) === 'customer:team=acme',
     );
     await page.click('[data-list="blocked"]');
-    await expectText(page, '#search-matches', /This client is blocked/);
+    await shows(page, '#search-matches', /This client is blocked/);
     assert.equal(await shop.statusOf(KEY), 403);
 
     await search(page, 'Ada');
     const facts = /plan pro from its team · team acme "<i>Acme Corp" .* The team of this client is/;
-    await expectText(page, '#search-matches', facts);
+    await shows(page, '#search-matches', facts);
     assert.deepEqual(errors, []);
   });
 
@@ -174,30 +166,30 @@ describe('the search on the dashboard', () => {
     page.on('framenavigated', (frame) => seen.push(frame.url()));
 
     await search(page, `${KEY}-mistyped`);
-    await expectText(page, '#search-summary', /^No customer/);
+    await shows(page, '#search-summary', /^No customer/);
     seen.push(await textOf(page, 'body'));
 
     await page.fill('#x-headers', KEY);
     await page.click('#explain button');
-    await expectText(page, '#x-error', /^line 1 is not a header/);
+    await shows(page, '#x-error', /^line 1 is not a header/);
     seen.push(await textOf(page, '#x-error'));
     await page.fill('#x-headers', `x-api-key: ${KEY}`);
     await page.click('#explain button');
-    await expectText(page, '#explained', /Banned for .* 0 of 2 left/);
+    await shows(page, '#explained', /Banned for .* 0 of 2 left/);
 
     await search(page, KEY);
     await page.click('#search-matches button');
     await page.click('#client-lift');
-    await expectText(page, '#client-quota', /^2 of 2 left/);
+    await shows(page, '#client-quota', /^2 of 2 left/);
     assert.equal(await status(app), 200);
     const wasReset = page.waitForResponse((reply) => reply.request().method() === 'DELETE');
     await page.click('#client-reset');
     await wasReset;
     await page.fill('#c-rate', '7/1h');
     await page.click('#rate-set');
-    await expectText(page, '#rate-state', /^Override/);
+    await shows(page, '#rate-state', /^Override/);
     await page.click('#client-close');
-    await expectText(page, '#search-matches', /override .* 7 of 7 left/);
+    await shows(page, '#search-matches', /override .* 7 of 7 left/);
     assert.equal(await status(app), 200);
 
     await page.click('#client-add');
@@ -207,7 +199,7 @@ describe('the search on the dashboard', () => {
     ] as const) {
       await page.fill('#c-client', text);
       await page.click('[data-list=blocked]');
-      await expectText(page, '#client-error', message);
+      await shows(page, '#client-error', message);
       seen.push(await textOf(page, '#client-error'));
     }
     await page.fill('#c-client', `header:x-api-key=${KEY}`);
@@ -215,7 +207,7 @@ describe('the search on the dashboard', () => {
     await page.waitForSelector('#clients button');
     assert.equal(await status(app), 403);
     await search(page, 'Acme Corp');
-    await expectText(page, '#search-matches', /This client is blocked/);
+    await shows(page, '#search-matches', /This client is blocked/);
 
     assert.ok(seen.some((url) => url.includes('/v1/blocked/credential')));
     assert.doesNotMatch([...seen, page.url(), app.stdout()].join('\n'), /Secret/i);

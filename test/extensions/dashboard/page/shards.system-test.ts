@@ -1,7 +1,7 @@
 /** What the dashboard and the metrics say about the shards of a real Redis Cluster. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import type { Browser, Page } from 'playwright-core';
+import type { Browser } from 'playwright-core';
 import { Metrics } from '../../../../src/telemetry/metrics/metrics.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, openView, startBrowser, textOf } from '../../../support/clients/browser.ts';
@@ -14,6 +14,7 @@ import type { RedisCluster } from '../../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 import { PATIENCE } from '../../../support/time/patience.ts';
+import { shows } from './operator.ts';
 
 function configFor({ nodes }: RedisCluster) {
   return {
@@ -47,13 +48,6 @@ async function shardOfRecords({ nodes }: RedisCluster): Promise<Redis> {
   const owner = nodes.find((_, i) => !String(replies[i]).includes('MOVED'));
   assert(owner);
   return owner;
-}
-
-function shows(page: Page, selector: string, pattern: RegExp): Promise<unknown> {
-  return eventually(`${selector} shows ${pattern}`, async () => {
-    assert.match(await textOf(page, selector), pattern);
-    return true;
-  });
 }
 
 describe('the shards on the dashboard', () => {
