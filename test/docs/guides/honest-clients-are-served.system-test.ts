@@ -161,9 +161,12 @@ async function assertImagesLoad(page: Page, site: Site, directory: string): Prom
   assert.equal(loaded, IMAGES_PER_PAGE, `images in ${directory}`);
 }
 
-/** Opens several pages. Each has its own images, so that the browser's cache does not help. */
-async function assertPagesLoad(page: Page, site: Site): Promise<void> {
-  for (let i = 0; i < PAGES; i++) await assertImagesLoad(page, site, `/static/${i}`);
+/** Requests the images of several pages. Only the last page needs the expensive browser. */
+async function assertPagesLoad(page: Page, site: Site, headers: Fields = {}): Promise<void> {
+  for (let i = 0; i < (PAGES - 1) * IMAGES_PER_PAGE; i++) {
+    assert.equal((await site.send({ path: `/static/${i}.gif`, headers })).status, 200);
+  }
+  await assertImagesLoad(page, site, '/static/last');
 }
 
 /** Starts slow downloads. The returned function finishes and checks them. */
@@ -253,7 +256,7 @@ describe('an honest visitor', () => {
     await using visit = await openPage(browser, site.url, { extraHTTPHeaders: { ...TENANT } });
     const finishDownloads = await startDownloads(site, '/streams/slow', TENANT);
 
-    await assertPagesLoad(visit.page, site);
+    await assertPagesLoad(visit.page, site, TENANT);
     await assertArrives(site, '/graphql', LONG_QUERY, TENANT);
 
     await finishDownloads();

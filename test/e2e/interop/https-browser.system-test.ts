@@ -13,10 +13,8 @@ import type { Upstream } from '../../support/stand-ins/upstream.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
 
 const IMAGES = 150;
-const PAGE = [
-  '<!doctype html><title>App</title><link rel="icon" href="data:,">',
-  ...Array.from({ length: IMAGES }, (_, i) => `<img src="/${i}.svg">`),
-].join('\n');
+const PAGE = '<!doctype html><title>App</title><link rel="icon" href="data:,">';
+const GALLERY = PAGE + Array.from({ length: IMAGES }, (_, i) => `<img src="/${i}.svg">`).join('');
 
 /**
  * Requests the URL, and uploads 1 MB to it.
@@ -38,6 +36,7 @@ describe('a browser over HTTPS', () => {
   let certificates: Certificates;
   let app: Upstream;
   let browser: Browser;
+  let gateway: Gateway;
 
   before(async () => {
     certificates = await createCertificates();
@@ -55,8 +54,9 @@ describe('a browser over HTTPS', () => {
         response
           .setHeader('Content-Type', 'text/event-stream')
           .end(`retry: 1\nid: ${id}\ndata: ${id}\n\n`);
-      } else if (url === '/') response.setHeader('Content-Type', 'text/html').end(PAGE);
-      else
+      } else if (url === '/' || url === '/gallery') {
+        response.setHeader('Content-Type', 'text/html').end(url === '/' ? PAGE : GALLERY);
+      } else
         response
           .setHeader('Content-Type', 'image/svg+xml')
           .end('<svg xmlns="http://www.w3.org/2000/svg"/>');
@@ -65,9 +65,11 @@ describe('a browser over HTTPS', () => {
       socket.on('message', (data) => socket.send(`echo ${String(data)}`));
     });
     browser = await startBrowser();
+    gateway = await start('1000/1h');
   });
   after(async () => {
     await browser?.close();
+    await gateway?.[Symbol.asyncDispose]();
     await app?.[Symbol.asyncDispose]();
     certificates?.remove();
   });
@@ -84,8 +86,7 @@ describe('a browser over HTTPS', () => {
     openPage(browser, url, { ignoreHTTPSErrors: true });
 
   it('loads a page with many images over HTTP/2, and uses a WebSocket', async () => {
-    await using gateway = await start('1000/1h');
-    await using opened = await open(gateway.url);
+    await using opened = await open(`${gateway.url}/gallery`);
     const protocols = await opened.page.evaluate(
       'performance.getEntries()' +
         ".filter((e) => e.nextHopProtocol && e.name.startsWith('https:'))" +
@@ -107,7 +108,6 @@ describe('a browser over HTTPS', () => {
   });
 
   it('resumes an event stream, and uploads a stream with a cookie to a Unicode path', async () => {
-    await using gateway = await start('1000/1h');
     await using opened = await open(gateway.url);
     await opened.page.context().addCookies([{ name: 'name', value: 'café', url: gateway.url }]);
     const results = await opened.page.evaluate(async () => {
@@ -132,15 +132,11 @@ describe('a browser over HTTPS', () => {
   });
 
   it('lets pages of every origin read why a request or an upload was throttled', async () => {
-    await using gateway = await start('1/1h');
-    for (const origin of [gateway.url, app.url]) {
+    await using strict = await start('1/1h');
+    for (const origin of [strict.url, app.url]) {
       await using opened = await open(origin);
       const throttled = [429, true, 'Rate limit exceeded.'];
-      assert.deepEqual(
-        await requestTwice(opened.page, gateway.url),
-        [throttled, throttled],
-        origin,
-      );
+      assert.deepEqual(await requestTwice(opened.page, strict.url), [throttled, throttled], origin);
     }
   });
 });

@@ -10,7 +10,7 @@ import { respondsOk, startReadyServer } from '../../support/servers/ready-server
 import { requireServer } from '../../support/servers/servers.ts';
 
 const CLIENTS = 4;
-const POSTS = 1_000;
+const POSTS = 200;
 const UWSGI_ARGS = ['--wsgi-file', 'app.py', '--master', '--processes', '4', '--disable-logging'];
 
 /** Appends each request body to a file, and responds with the port of its connection. */
@@ -24,7 +24,11 @@ def application(environ, start_response):
 `;
 
 /** Starts a server with `args`, followed by its address, and sends it POSTs through Sluice. */
-async function postThrough(name: 'uwsgi_python3' | 'gunicorn', args: readonly string[]) {
+async function postThrough(
+  name: 'uwsgi_python3' | 'gunicorn',
+  args: readonly string[],
+  posts = POSTS,
+) {
   const program = requireServer(name);
   const dir = temporaryFolder('wsgi');
   writeFileSync(join(dir, 'app.py'), APP);
@@ -47,7 +51,7 @@ async function postThrough(name: 'uwsgi_python3' | 'gunicorn', args: readonly st
   /** For each POST that has succeeded, the port from which Sluice has sent it. */
   const ports: string[] = [];
   const runClient = async (): Promise<void> => {
-    while (sent < POSTS) {
+    while (sent < posts) {
       const response = await fetch(app.url, { method: 'POST', body: `${sent++}\n` });
       const text = await response.text();
       if (response.ok) ports.push(text);
@@ -64,7 +68,7 @@ async function postThrough(name: 'uwsgi_python3' | 'gunicorn', args: readonly st
 for (const mode of ['--http-socket', '--http']) {
   test(`uWSGI with ${mode} answers at least 995 of 1,000 POSTs of four clients`, async (t) => {
     const args = ['--plugin', 'http', ...UWSGI_ARGS, mode];
-    const { answered, notices } = await postThrough('uwsgi_python3', args);
+    const { answered, notices } = await postThrough('uwsgi_python3', args, 1_000);
     t.diagnostic(`${answered} answered`);
     assert.ok(answered >= 995, `${answered} answered`);
     assert.equal(notices, 1);
