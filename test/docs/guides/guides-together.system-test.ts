@@ -22,7 +22,7 @@ import {
 import { RECOMMENDED } from '../../support/docs/main-path.ts';
 import { readPage, readRecipe } from '../../support/docs/markdown.ts';
 import { typeCommand } from '../../support/docs/shell.ts';
-import { runSluice } from '../../support/instances/gateway-process.ts';
+import { runInProcess } from '../../support/instances/command.ts';
 import { startShop } from '../../support/instances/shop.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -348,7 +348,7 @@ describe('sluice check --strict', () => {
       const path = join(temporaryFolder('guides'), 'sluice.yaml');
       writeFileSync(path, stringify(file));
 
-      const { code, stderr } = await runSluice(['check', '--strict', path]);
+      const { code, stderr } = await runInProcess(['check', '--strict', path]);
 
       assert.deepEqual({ code, stderr }, { code: 0, stderr: '' });
     });

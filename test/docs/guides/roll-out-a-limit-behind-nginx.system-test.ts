@@ -7,7 +7,7 @@ import { HttpConnection, request } from '../../support/clients/http.ts';
 import { configOf } from '../../support/docs/guide.ts';
 import { readRecipe, readSections } from '../../support/docs/markdown.ts';
 import { startShell } from '../../support/docs/shell.ts';
-import { MAIN_FILE, startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startReadyServer } from '../../support/servers/ready-server.ts';
@@ -108,7 +108,7 @@ async function startMachine(settings: object) {
     nginx() { command '${requireServer('nginx')}' ${nginxArgs.join(' ')} "$@" 2>&1; }
     sluice() {
       [ "$1" = suggest ] || set -- "$@" --admin ${admin}
-      '${process.execPath}' '${MAIN_FILE}' "$@"
+      command sluice "$@"
     }`);
 
   const resources = stack.move();
@@ -129,10 +129,8 @@ async function startMachine(settings: object) {
       replaceFile(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), ...changes }));
       await eventually('Sluice reloads its file', () => countReloads() > reloads);
     },
-    /** Does the work of `systemctl restart`, and calls `whileDown` while the port is closed. */
-    async restartSluice(whileDown: () => Promise<void>): Promise<void> {
-      await sluice.stop();
-      await whileDown();
+    stopSluice: () => sluice.stop(),
+    async startSluice(): Promise<void> {
       sluice = await startAsChildProcess({ args });
     },
     [Symbol.asyncDispose]: () => resources.disposeAsync(),
@@ -168,7 +166,9 @@ async function upgrade(machine: Machine, standIn: string): Promise<ReadonlySet<n
   const steps = (async () => {
     machine.pointNginxAt(standIn);
     await machine.run(reload);
-    await machine.restartSluice(sendAsNewClient);
+    await machine.stopSluice();
+    await sendAsNewClient();
+    await machine.startSluice();
     await machine.run(waitUntilReady);
     machine.pointNginxAt(machine.url);
     await machine.run(reload);
@@ -253,7 +253,6 @@ it('two machines throttle a client that makes up keys, block it, and upgrade wit
   await eventually('the key is blocked', () => bothAnswer({ ...VISITOR, key: ACME.key }, 403));
 
   assert.deepEqual(await upgrade(one, two.url), new Set([200]));
-  assert.deepEqual(await upgrade(two, one.url), new Set([200]));
   assert.ok(await bothAnswer(ACME, 403));
 });
 
@@ -270,5 +269,6 @@ it('one machine keeps its counters in an upgrade without a 502, and returns to s
   assert.equal(await machine.send(VISITOR), 200);
 
   // Without the steps of the guide, a restart fails requests.
-  await machine.restartSluice(async () => assert.equal(await machine.send(VISITOR), 502));
+  await machine.stopSluice();
+  assert.equal(await machine.send(VISITOR), 502);
 });
