@@ -1,23 +1,14 @@
 /** The values with which a team fits the chart's alerts to its routing. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { it } from 'node:test';
-import { stringify } from 'yaml';
 import { at, render } from '../support/helm/chart.ts';
-import { temporaryFolder } from '../support/machine/temporary-folder.ts';
-import { requireServer } from '../support/servers/servers.ts';
-
-interface Rule {
-  readonly alert?: string;
-  readonly labels?: object;
-}
+import type { Rule, RuleGroup } from '../support/helm/rule-tests.ts';
+import { testRules } from '../support/helm/rule-tests.ts';
 
 async function groupsWith(values: object) {
   const prometheusRule = { enabled: true, ...values };
   const rendered = await render({ values: { metrics: { prometheusRule } } });
-  return at(rendered.one('PrometheusRule'), 'spec', 'groups') as { rules: Rule[] }[];
+  return at(rendered.one('PrometheusRule'), 'spec', 'groups') as RuleGroup[];
 }
 
 async function rulesWith(values: object): Promise<Rule[]> {
@@ -61,7 +52,6 @@ it('without any alert, the recording rules stay, and no group is empty', async (
 });
 
 it('with the label cluster, the alerts that keep themselves firing still do so', async () => {
-  const folder = temporaryFolder('alerts');
   const groups = await groupsWith({ additionalRuleLabels: { cluster: 'prod' } });
   // Fallbacks go on for ten minutes, and then pause.
   const series = 'sluice_fallback_decisions_total{job="sluice",limit="api",policy="local"}';
@@ -92,14 +82,6 @@ it('with the label cluster, the alerts that keep themselves firing still do so',
       { expr: 'ALERTS{alertname="SluiceInstanceDown"}', eval_time: '370m', exp_samples: [] },
     ],
   };
-  writeFileSync(join(folder, 'rules.yaml'), stringify({ groups }));
-  writeFileSync(
-    join(folder, 'test.yaml'),
-    stringify({ rule_files: ['rules.yaml'], tests: [fallbacks, down] }),
-  );
 
-  execFileSync(requireServer('promtool'), ['test', 'rules', 'test.yaml'], {
-    cwd: folder,
-    stdio: 'pipe',
-  });
+  testRules([fallbacks, down], '1m', groups);
 });

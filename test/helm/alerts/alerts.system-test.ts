@@ -1,6 +1,6 @@
 /** Checks the Prometheus rules: syntax, behavior, metrics and runbook. */
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
+import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -9,7 +9,7 @@ import { createFamilies } from '../../../src/telemetry/metrics/metric-families.t
 import { Metrics } from '../../../src/telemetry/metrics/metrics.ts';
 import { readSections } from '../../support/docs/markdown.ts';
 import type { RuleTest } from '../../support/helm/rule-tests.ts';
-import { testRules } from '../../support/helm/rule-tests.ts';
+import { SHIPPED_GROUPS, testRules } from '../../support/helm/rule-tests.ts';
 import { scrapeText } from '../../support/instances/metrics.ts';
 import { requireServer } from '../../support/servers/servers.ts';
 
@@ -20,44 +20,28 @@ const ROOT = fileURLToPath(new URL('../../..', import.meta.url));
 const RULES = 'helm/sluice/rules/sluice.rules.yaml';
 const TESTS = 'test/helm/alerts/sluice.rules.test.yaml';
 
-interface Rule {
-  readonly alert?: string;
-  readonly record?: string;
-  readonly expr: string;
-  readonly labels?: Readonly<Record<string, string>>;
-  readonly annotations?: Readonly<Record<string, string>>;
-}
-
 interface RuleTests {
-  readonly tests: readonly {
+  readonly evaluation_interval: string;
+  readonly tests: readonly (RuleTest & {
     readonly alert_rule_test: readonly {
       readonly alertname: string;
       readonly exp_alerts: readonly unknown[];
     }[];
-  }[];
+  })[];
 }
 
-const { groups } = parse(readFileSync(ROOT + RULES, 'utf8')) as { groups: { rules: Rule[] }[] };
-const rules = groups.flatMap((group) => group.rules);
+const file: RuleTests = parse(readFileSync(ROOT + TESTS, 'utf8'));
+const rules = SHIPPED_GROUPS.flatMap((group) => group.rules);
 const alerts = rules.filter((rule) => rule.alert !== undefined);
 
-function promtool(...args: string[]): void {
-  const { status, stdout, stderr } = spawnSync(requireServer('promtool'), args, {
-    cwd: ROOT,
-    encoding: 'utf8',
-  });
-  assert.equal(status, 0, stdout + stderr);
-}
-
 describe('alerts and recording rules', () => {
-  it('are valid', () => promtool('check', 'rules', RULES));
+  it('are valid', () => {
+    execFileSync(requireServer('promtool'), ['check', 'rules', ROOT + RULES], { stdio: 'pipe' });
+  });
 
-  it('pass the tests of promtool', () => promtool('test', 'rules', TESTS));
+  it('pass the tests of promtool', () => testRules(file.tests, file.evaluation_interval));
 
   it('pass the same tests without stale markers', () => {
-    const file: { evaluation_interval: string; tests: RuleTest[] } = parse(
-      readFileSync(ROOT + TESTS, 'utf8'),
-    );
     const tests = file.tests
       .filter((test) => test.input_series.some(({ values }) => values.includes('stale')))
       .map((test) => ({
@@ -72,8 +56,7 @@ describe('alerts and recording rules', () => {
   });
 
   it('have a test in which each alert fires, and one in which it stays silent', () => {
-    const { tests }: RuleTests = parse(readFileSync(ROOT + TESTS, 'utf8'));
-    const checks = tests.flatMap((test) => test.alert_rule_test);
+    const checks = file.tests.flatMap((test) => test.alert_rule_test);
 
     for (const { alert } of alerts) {
       const counts = checks
