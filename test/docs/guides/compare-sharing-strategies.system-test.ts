@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
-import { configOf } from '../../support/docs/guide.ts';
+import { configOf, withTenthOfRates } from '../../support/docs/guide.ts';
 import { ROOT, readPage, readRecipe } from '../../support/docs/markdown.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
 import { startInProcess } from '../../support/instances/app.ts';
@@ -20,9 +20,17 @@ import { PATIENCE } from '../../support/time/patience.ts';
 const GUIDE = 'docs/guides/compare-sharing-strategies.md';
 const DASHBOARD = 'helm/sluice/dashboards/sluice-trade-offs.json';
 const INSTANCES = 3;
-const LIMIT = 600;
+/** A tenth of the guide's limit. */
+const LIMIT = 60;
+const LIMIT_OF_COPIES = 10;
+/** A result changes only with a scrape, and each attempt sends requests. */
+const POLLING = { every: 250 };
 const COPIES = ['gossip', 'leader', 'mesh', 'random-leaders'];
 const STRATEGIES = [...COPIES, 'redis'];
+
+interface QuotaOfKey {
+  readonly counters: readonly [{ readonly remaining: number }];
+}
 
 interface Panel {
   readonly title: string;
@@ -75,13 +83,11 @@ describe(GUIDE, () => {
     const file = readRecipe('Add the copies', GUIDE).replace(/\$\{\w+\}/, 'a secret of the peers');
 
     while (apps.length < INSTANCES) {
-      const config = configOf(file, {
+      const config = configOf(withTenthOfRates(file), {
         'redis://10.0.0.20:6379': `${redis.url}, timeout: ${PATIENCE}`,
         'http://127.0.0.1:3000': upstream.url,
         'http://10.0.0.21:2379': etcd.endpoint,
         '0.0.0.0:7946': `127.0.0.1:${await freePort()}\n  timeout: 5s`,
-        // On a busy machine, a window of one minute could move on during a test.
-        '/1m': '/1h',
       });
       apps.push(resources.use(await startInProcess({ ...config, trustedProxies: ['127.0.0.1'] })));
     }
@@ -98,16 +104,29 @@ describe(GUIDE, () => {
 
   /** Sends more traffic, and returns the label `sharing` of each series that a query finds. */
   async function strategiesIn(query: string): Promise<(string | undefined)[]> {
-    await visit(`198.51.100.${visitors++ % 256}`);
+    visitors++;
+    await visit(`198.18.${Math.floor(visitors / 256)}.${visitors % 256}`);
     const samples = await prometheus.query(query);
     return samples.map(({ metric }) => metric['sharing']);
   }
 
   function waitForSeries(query: string, expected: readonly string[]): Promise<true> {
-    return eventually(`${query} has ${expected.join(', ')}`, async () => {
+    const hasAll = async (): Promise<boolean> => {
       const found = await strategiesIn(query);
       return expected.every((sharing) => found.includes(sharing));
-    });
+    };
+    return eventually(`${query} has ${expected.join(', ')}`, hasAll, POLLING);
+  }
+
+  /** Waits until each instance counts half of a limit, more than it has allowed on its own. */
+  async function waitUntilShared(limit: string, address: string): Promise<void> {
+    const path = `/v1/limits/${limit}/keys/${address}`;
+    for (const { adminPort: port } of apps) {
+      await eventually(path, async () => {
+        const { counters } = (await request({ port, path })).json() as QuotaOfKey;
+        return counters[0].remaining <= LIMIT_OF_COPIES / 2;
+      });
+    }
   }
 
   it('returns no NaN before there is traffic', async () => {
@@ -153,15 +172,11 @@ describe(GUIDE, () => {
     assert.deepEqual(await prometheus.query(readMissedDenialsQuery()), []);
   });
 
-  it('still enforces exactly the limit', async () => {
-    for (let sent = 0; sent < LIMIT; sent += INSTANCES) {
-      assert.deepEqual(await visit('192.0.2.7'), [200, 200, 200]);
-    }
-    assert.deepEqual(await visit('192.0.2.7'), [429, 429, 429]);
-  });
-
   it('shows the missed denials of each copy, in the guide and on the dashboard', async () => {
-    for (let sent = 0; sent < LIMIT; sent += INSTANCES) await visit('192.0.2.8');
+    let sent = 0;
+    for (; sent < LIMIT_OF_COPIES; sent += INSTANCES) await visit('192.0.2.8');
+    for (const limit of ['as-mesh', 'as-gossip']) await waitUntilShared(limit, '192.0.2.8');
+    for (; sent < LIMIT; sent += INSTANCES) await visit('192.0.2.8');
     const [guideQuery] = readGuideQueries();
     assert.ok(guideQuery);
 
@@ -172,7 +187,7 @@ describe(GUIDE, () => {
           samples.find(({ metric }) => metric['sharing'] === sharing)?.value ?? Number.NaN;
 
         assert.ok(Math.abs(missedBy('redis')) < 0.001);
-        // Of a client's 600 requests, Redis denies 500. `local` allows 200 of these.
+        // Of a client's 60 requests, Redis denies 50. `local` allows 20 of these.
         assert.ok(Math.abs(missedBy('local') - 0.4) < 0.01, `${missedBy('local')}`);
         for (const sharing of COPIES) assert.ok(missedBy(sharing) < missedBy('local'), sharing);
         return true;
@@ -184,5 +199,12 @@ describe(GUIDE, () => {
     assert.deepEqual(await prometheus.query(readMissedDenialsQuery('', '')), []);
     assert.deepEqual(await prometheus.query(readMissedDenialsQuery('as-redis', '')), []);
     assert.deepEqual(await prometheus.query(readMissedDenialsQuery('', 'as-.*')), []);
+  });
+
+  it('still enforces exactly the limit', async () => {
+    for (let sent = 0; sent < LIMIT; sent += INSTANCES) {
+      assert.deepEqual(await visit('192.0.2.7'), [200, 200, 200]);
+    }
+    assert.deepEqual(await visit('192.0.2.7'), [429, 429, 429]);
   });
 });
