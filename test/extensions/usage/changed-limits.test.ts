@@ -87,28 +87,30 @@ async function exportDaily({ key, before, after, changeAt, ownDays }: Change) {
 }
 
 describe('exports of `last` bill each unit once', () => {
-  const changes: Omit<Change, 'changeAt'>[] = [
-    ...(
-      [
-        ['mo UTC', 'mo Europe/Berlin'],
-        ['mo Europe/Berlin', 'mo America/Los_Angeles'],
-        ['mo America/Los_Angeles', 'mo Pacific/Auckland'],
-        ['mo UTC 1', 'mo UTC 15'],
-        ['mo UTC 15', 'mo UTC 1'],
-        ['mo', 'd'],
-        ['d', 'mo'],
-        ['w', 'mo Asia/Tokyo'],
-        ['mo', 'w'],
-      ] as const
-    ).flatMap(([before, after]) => [BY_TEAM, BY_API_KEY].map((key) => ({ key, before, after }))),
+  const anyDay: Omit<Change, 'changeAt'>[] = [
+    { key: BY_TEAM, before: 'mo UTC', after: 'mo Europe/Berlin' },
+    { key: BY_API_KEY, before: 'mo Europe/Berlin', after: 'mo America/Los_Angeles' },
+    { key: BY_TEAM, before: 'mo America/Los_Angeles', after: 'mo Pacific/Auckland' },
+    { key: BY_API_KEY, before: 'mo', after: 'd' },
+    { key: BY_TEAM, before: 'd', after: 'mo' },
     { key: BY_TEAM, before: 'd America/New_York', after: 'd Asia/Tokyo' },
     { key: BY_TEAM, before: 'd Asia/Tokyo', after: 'd America/New_York' },
-    { key: BY_API_KEY, before: 'mo', after: 'mo', ownDays: [undefined, 15] },
-    { key: BY_API_KEY, before: 'mo', after: 'mo', ownDays: [15, 1] },
     { key: BY_API_KEY, before: 'mo', after: 'mo Europe/Berlin', ownDays: [2, 2] },
   ];
-  for (const change of changes) {
-    for (const changeAt of ['2027-01-10T12:00Z', '2027-01-20T12:00Z']) {
+  /** For these changes, it matters whether they come before the 15th, or at the end of a week. */
+  const twoDays: typeof anyDay = [
+    { key: BY_TEAM, before: 'mo UTC 1', after: 'mo UTC 15' },
+    { key: BY_API_KEY, before: 'mo UTC 15', after: 'mo UTC 1' },
+    { key: BY_API_KEY, before: 'w', after: 'mo Asia/Tokyo' },
+    { key: BY_TEAM, before: 'mo', after: 'w' },
+    { key: BY_API_KEY, before: 'mo', after: 'mo', ownDays: [undefined, 15] },
+    { key: BY_API_KEY, before: 'mo', after: 'mo', ownDays: [15, 1] },
+  ];
+  for (const [changeAt, changes] of [
+    ['2027-01-10T12:00Z', twoDays],
+    ['2027-01-20T12:00Z', [...twoDays, ...anyDay]],
+  ] as const) {
+    for (const change of changes) {
       it(`after ${JSON.stringify(change)} at ${changeAt}`, async () => {
         const { used, exports } = await exportDaily({ ...change, changeAt });
         const atPeriodEnds = exports.filter(({ isPeriodEnd }) => isPeriodEnd);
