@@ -6,8 +6,11 @@ import { VirtualClock } from '../../../../src/base/virtual-clock.ts';
 import type { UpstreamWait } from '../../../../src/base/vocabulary/telemetry.ts';
 import { SlowUpstreams } from '../../../../src/extensions/dashboard/slow-upstreams/slow-upstreams.ts';
 import { UpstreamWaits } from '../../../../src/telemetry/metrics/upstream-waits.ts';
+import { randomRuns } from '../../../support/inputs/random-runs.ts';
 
 const HOUR = 3_600;
+/** How long each healthy mix runs: 15 minutes, and an hour at night. */
+const MIX_SECONDS = Math.max(randomRuns(HOUR), HOUR / 4);
 
 /** An instance whose workers forward requests to the upstream `app`. */
 class Instance {
@@ -86,14 +89,14 @@ const MIXES: Readonly<Record<string, (uniform: number) => number>> = {
 
 describe('an upstream is not slow', () => {
   for (const [name, mix] of Object.entries(MIXES)) {
-    it(`in an hour with ${name}`, () => {
+    it(`with ${name}`, () => {
       for (const [perSecond, workers] of [
         [0.2, 1],
         [2, 8],
         [6, 1],
       ] as const) {
         const instance = new Instance({ workers });
-        instance.run(HOUR, perSecond, () => mix(instance.random.next()));
+        instance.run(MIX_SECONDS, perSecond, () => mix(instance.random.next()));
         instance.clock.advance(120_000);
         assert.equal(instance.slowSeconds, 0, `${perSecond} requests per second`);
       }

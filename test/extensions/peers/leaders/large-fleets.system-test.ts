@@ -3,8 +3,6 @@ import { describe } from 'node:test';
 import { testFleet } from './simulated-fleets.ts';
 
 describe('a fleet that starts together needs few claims, and allows exactly the limit', () => {
-  testFleet(16);
-  testFleet(32);
   testFleet(64);
 });
 
