@@ -102,7 +102,9 @@ function hasLogged(app: RunningApp, message: RegExp): boolean {
   return logLines(app).some(({ msg }) => message.test(String(msg)));
 }
 
-describe('a new instance beside peers with another message format', { concurrency: true }, () => {
+// A new instance waits only two seconds for its peers. If these tests overlapped, the starts of
+// their instances could block the event loop for longer than that.
+describe('a new instance beside peers with another message format', () => {
   it('says so, and outlasts the default timeout until these peers have stopped', async () => {
     let skippedMs = 0;
     const clock = systemClockWith({ monotonic: () => systemClock.monotonic() + skippedMs });
