@@ -1,7 +1,7 @@
 /** Real peers without `data` get a `redis` block in a rolling restart. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { PeerInstance } from '../../support/instances/peer-fleet.ts';
 import { callAdmin, startPeerFleet } from '../../support/instances/peer-fleet.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -25,6 +25,7 @@ it('adding Redis to peers carries their records over, and warns of quotas', asyn
     limit: { rate: '10/1d' },
     upstream,
     instances: 2,
+    processes: [],
     more: { shutdownDelay: 0 },
   });
   await fleet.together();
@@ -47,15 +48,10 @@ it('adding Redis to peers carries their records over, and warns of quotas', asyn
   assert.doesNotMatch(b.gateway.stdout(), WARNING);
 
   // An instance without peers can get the records only from Redis.
-  await using alone = await startAsChildProcess({
-    config: {
-      ...more,
-      listen: '127.0.0.1:0',
-      admin: { listen: '127.0.0.1:0' },
-      shutdownDelay: 0,
-      upstreams: { app: { servers: [upstream] } },
-      routes: [{ upstream: 'app' }],
-    },
+  await using alone = await startInProcess({
+    ...more,
+    upstreams: { app: { servers: [upstream] } },
+    routes: [{ upstream: 'app' }],
   });
   const statusOf = async (path: string) => (await fetch(alone.adminUrl + path)).status;
   for (const path of [BEFORE, DURING]) {

@@ -56,6 +56,7 @@ describe('instances without Redis', () => {
       limit: LIMIT,
       upstream: upstream.url,
       instances: 2,
+      processes: [],
       ...more,
     });
 
@@ -77,6 +78,7 @@ describe('instances without Redis', () => {
   it('discover each other through Redis, and deregister when they stop', async () => {
     await using redis = await startRedis();
     await using cluster = await fleet({
+      processes: [1],
       peers: { discovery: { registry: 'redis' } },
       more: { redis: { url: redis.url, keyPrefix: 'shop' } },
     });
@@ -128,7 +130,7 @@ describe('instances without Redis', () => {
   });
 
   it('apply a changed peer list', async () => {
-    await using cluster = await fleet({ instances: 3 });
+    await using cluster = await fleet({ instances: 3, processes: [2] });
     await cluster.together();
     const [a, b, c] = cluster.instances;
     assert.ok(a && b && c);
@@ -166,7 +168,7 @@ describe('instances without Redis', () => {
       assert.ok(file);
       writeFileSync(
         file,
-        readFileSync(file, 'utf8').replace('"sharing": "local"', '"sharing": "gossip"'),
+        readFileSync(file, 'utf8').replace('"sharing":"local"', '"sharing":"gossip"'),
       );
       // The file watcher may apply the edit first, so only the log is sure to name the change.
       assert.equal((await admin(instance, 'POST', '/v1/reload')).status, 200);

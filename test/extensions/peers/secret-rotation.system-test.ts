@@ -52,10 +52,11 @@ class BalancedLoad {
 
   async #run(): Promise<void> {
     while (this.#isRunning) {
-      const sent = KEYS.flatMap((key) => this.#targets.map((each) => this.#send(each, key)));
-      await Promise.all(sent);
+      for (const key of KEYS) {
+        await Promise.all(this.#targets.map((each) => this.#send(each, key)));
+        await sleep(PAUSE_MS);
+      }
       this.rounds++;
-      await sleep(PAUSE_MS);
     }
   }
 

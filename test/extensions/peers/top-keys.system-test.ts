@@ -34,6 +34,7 @@ describe('the busiest keys of instances without Redis', () => {
       limit: { rate: '10/1h' },
       upstream: upstream.url,
       instances: 3,
+      processes: [2],
     });
     await fleet.together();
     const [first, second, third] = fleet.instances;

@@ -27,6 +27,7 @@ describe('the traffic of peers', () => {
       limit: { rate: `${LIMIT}/1d` },
       upstream: upstream.url,
       instances: 3,
+      processes: [1],
       readyWithin: 90_000,
       moreOf: (instance) => (instance === 1 ? { workers: 2 } : {}),
     });

@@ -2,6 +2,7 @@
  * Real instances that share a limit without Redis, load on all of them, and the requests that they
  * allowed.
  */
+import assert from 'node:assert/strict';
 import { appendFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -27,6 +28,11 @@ export interface PeerFleetOptions {
   readonly upstream: string;
   /** Default 4. */
   readonly instances?: number;
+  /**
+   * The indexes of the instances that run as processes. The others run inside the test process,
+   * which is much cheaper, but they cannot be killed or frozen. Default: all.
+   */
+  readonly processes?: readonly number[];
   /** More settings of `peers`. */
   readonly peers?: object;
   /** The same for one instance, by its index. */
@@ -104,6 +110,24 @@ export function callAdmin(
  */
 export const TOKEN = 'admin-token-of-the-test';
 
+/** Starts an instance inside the test process, with the interface of a child process. */
+async function startInsideTest(config: object): Promise<Gateway> {
+  // The benchmarks also use this file, and must not load Sluice into their own process.
+  const { startInProcess } = await import('./app.ts');
+  const app = await startInProcess(config);
+  const needsProcess = (): never => assert.fail('add this instance to `processes`');
+  return {
+    ...app,
+    pid: process.pid,
+    stop: () => app.stop().then(() => 0),
+    stderr: needsProcess,
+    stderrWithoutGreeting: needsProcess,
+    signal: needsProcess,
+    exit: needsProcess,
+    kill9: needsProcess,
+  };
+}
+
 /** `/shared` has the shared limit, `/alone` one that each instance counts by itself. */
 export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFleet> {
   const { network, instances: count = 4 } = options;
@@ -111,6 +135,7 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
   const list = join(directory, 'peers.txt');
   writeFileSync(list, '');
   const ports = await Promise.all(Array.from({ length: count * 3 }, () => freePort()));
+  const isProcess = (i: number): boolean => options.processes?.includes(i) ?? true;
   const start = async (i: number): Promise<PeerInstance> => {
     const place = network?.hosts[i];
     const ip = place?.ip ?? '127.0.0.1';
@@ -140,13 +165,16 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
       ...options.more,
       ...options.moreOf?.(i),
     };
-    const launch = ({ peers, more }: ChangedSettings = {}): Promise<Gateway> =>
-      startAsChildProcess({
-        config: { ...config, peers: config.peers && { ...config.peers, ...peers }, ...more },
+    const launch = ({ peers, more }: ChangedSettings = {}): Promise<Gateway> => {
+      const changed = { ...config, peers: config.peers && { ...config.peers, ...peers }, ...more };
+      if (!isProcess(i)) return startInsideTest(changed);
+      return startAsChildProcess({
+        config: changed,
         ...(options.program && { program: options.program }),
         readyWithin: options.readyWithin ?? PATIENCE_MS,
         ...(place === undefined ? {} : { netns: place.netns }),
       });
+    };
     let gateway = await launch();
     return {
       get gateway() {
@@ -187,7 +215,11 @@ export async function startPeerFleet(options: PeerFleetOptions): Promise<PeerFle
       }
     },
     [Symbol.asyncDispose]: async () => {
-      await Promise.all(instances.map(({ gateway }) => gateway.kill9().then(() => gateway.stop())));
+      const ending = instances.map(async ({ gateway }, i) => {
+        if (isProcess(i)) await gateway.kill9();
+        await gateway[Symbol.asyncDispose]();
+      });
+      await Promise.all(ending);
       rmSync(directory, { recursive: true, force: true });
     },
   };
