@@ -35,9 +35,14 @@ it("starts with Istio's manifest, and reloads a changed ConfigMap", async () => 
   );
 });
 
-it("starts with Contour's manifest", async () => {
+it("starts with Contour's manifest, and with the warm-up that other tests skip", async () => {
   await using redis = await startRedis();
-  await using service = await startRateLimitService(SLUICE, { ...CONTOUR, redisPort: redis.port });
+  const env = { ...CONTOUR.env, SLUICE_WARM_UP: 'on' };
+  await using service = await startRateLimitService(SLUICE, {
+    ...CONTOUR,
+    env,
+    redisPort: redis.port,
+  });
   assert.equal(await limitOf(service, 'contour', 'generic_key', 'foo'), 1);
   assert.equal(await limitOf(service, 'contour', 'remote_address', '192.0.2.1'), 3);
 });

@@ -20,6 +20,7 @@ import { systemClock, withDeadline } from '../../../src/base/clock.ts';
 import { request as requestHttp } from '../clients/http.ts';
 import type { Message } from '../clients/protobuf.ts';
 import { readMessage, writeMessage } from '../clients/protobuf.ts';
+import { MAIN_FILE } from '../instances/gateway-process.ts';
 import { end, hasEnded, spawnOwned } from '../machine/child.ts';
 import { freePort } from '../machine/free-port.ts';
 import { temporaryFolder } from '../machine/temporary-folder.ts';
@@ -72,8 +73,8 @@ export interface RateLimitResponse {
   readonly requestHeaders: Readonly<Record<string, string>>;
 }
 
-/** The sources of Sluice, as a program for {@link startRateLimitService}. */
-export const SLUICE = join(import.meta.dirname, '../../../src/main.ts');
+/** Sluice, as a program for {@link startRateLimitService}. */
+export const SLUICE = MAIN_FILE;
 
 /** Contents of files by name. */
 export type Files = Readonly<Record<string, string>>;
@@ -176,6 +177,7 @@ export async function startRateLimitService(
     env: {
       PATH: process.env['PATH'],
       NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'],
+      SLUICE_WARM_UP: 'off',
       ...Object.fromEntries(
         Object.entries(env).map(([name, value]) => [
           name,
