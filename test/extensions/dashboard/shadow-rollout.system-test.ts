@@ -4,19 +4,21 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { describe, it } from 'node:test';
 import type { Snapshot } from '../../../src/extensions/dashboard/snapshot/snapshot-schema.ts';
 import { request } from '../../support/clients/http.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { eventually } from '../../support/time/eventually.ts';
 
 describe('a limit that a reload enforces', () => {
   for (const workers of [1, 2]) {
     it(`does not report the denials of shadow mode as real, with workers: ${workers}`, async () => {
-      await using gateway = await startAsChildProcess({
-        config: {
-          workers,
-          routes: [{ respond: {}, limits: ['trial'] }],
-          limits: { trial: { key: 'ip', rate: '1/1h', mode: 'shadow' } },
-        },
-      });
+      const config = {
+        workers,
+        routes: [{ respond: {}, limits: ['trial'] }],
+        limits: { trial: { key: 'ip', rate: '1/1h', mode: 'shadow' } },
+      };
+      await using gateway = await (workers === 1
+        ? startInProcess(config)
+        : startAsChildProcess({ config }));
       const { port, adminUrl, configFile } = gateway;
       assert(configFile);
       const reported = async () => {

@@ -1,6 +1,7 @@
 /** Names of keys travel from workers to their supervisor, and from there to other instances. */
 import { it } from 'node:test';
 import { request } from '../../../support/clients/http.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startAsChildProcess } from '../../../support/instances/gateway-process.ts';
 import { startRedis } from '../../../support/servers/redis.ts';
 import { eventually } from '../../../support/time/eventually.ts';
@@ -20,7 +21,7 @@ it('shows a name that only a worker of another instance has seen', async () => {
     limits: { tenants: { key: 'header:x-tenant', rate: '100/1h', showKey: 'header:x-tenant' } },
   };
   await using busy = await startAsChildProcess({ config: { ...config, workers: 2 } });
-  await using idle = await startAsChildProcess({ config });
+  await using idle = await startInProcess(config);
   await request({ port: busy.port, headers: { 'X-Tenant': 'Acme Inc' } });
 
   const isNamed = async (): Promise<boolean> => {
