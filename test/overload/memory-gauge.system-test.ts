@@ -1,4 +1,8 @@
-/** Tests the measurement with the real V8. `load-shedder.test.ts` tests what follows from it. */
+/**
+ * Tests the measurement with the real V8. `load-shedder.test.ts` tests what follows from it.
+ *
+ * @ownProcess It measures the memory of the process.
+ */
 import assert from 'node:assert/strict';
 import { Buffer } from 'node:buffer';
 import { execFile } from 'node:child_process';
