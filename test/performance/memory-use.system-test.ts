@@ -65,13 +65,13 @@ import { descriptorsOfClients } from './many-descriptors.ts';
 const PING = frame(FRAMES.ping, 0, 0, '12345678');
 
 setFlagsFromString('--expose-gc');
-const collectGarbage: () => void = runInNewContext('gc');
+const collectGarbage: NodeJS.GCFunction = runInNewContext('gc');
 
 /** Returns the referenced memory, which excludes data that the kernel has accepted. */
 function usedMemory(): NodeJS.MemoryUsage {
   collectGarbage();
   // The second collection waits until another thread has freed the buffers of the first.
-  collectGarbage();
+  collectGarbage({ type: 'minor' });
   return process.memoryUsage();
 }
 

@@ -24,7 +24,7 @@ import { eventually } from '../support/time/eventually.ts';
 import { manualMonotonicClock } from '../support/time/manual-monotonic-clock.ts';
 
 setFlagsFromString('--expose-gc');
-const collectGarbage: () => void = runInNewContext('gc');
+const collectGarbage: NodeJS.GCFunction = runInNewContext('gc');
 
 /** The operating system does not accept this much for a server that does not read. */
 const BODY_BYTES = 6_000_000;
@@ -150,7 +150,7 @@ for (const ending of ENDINGS) {
 function bufferBytes(): number {
   collectGarbage();
   // The second collection waits until another thread has freed the buffers of the first.
-  collectGarbage();
+  collectGarbage({ type: 'minor' });
   return process.memoryUsage().arrayBuffers;
 }
 
