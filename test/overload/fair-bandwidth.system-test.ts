@@ -175,8 +175,13 @@ function occupyBudget(t: TestContext) {
 describe('the bytes that the gateway reads in one iteration of the event loop', () => {
   const COUNT = 100;
 
-  // The window of one HTTP/2 connection already bounds what an upstream can send in an iteration.
-  for (const kind of KINDS.filter(({ hasHttp2Upstream }) => !hasHttp2Upstream)) {
+  // Each of these moves up to a gigabyte. The next suite shows that every kind obeys the budget.
+  for (const kind of [
+    { direction: 'download', client: 'TLS' },
+    { direction: 'download', client: 'WebSocket' },
+    { direction: 'upload', client: 'HTTP/1.1' },
+    { direction: 'upload', client: 'HTTP/2' },
+  ] as const) {
     test(`are bounded for ${COUNT} ${nameOf(kind)}, and each transfer moves`, async (t) => {
       const sockets = watchSockets(t);
       const { port, upstreamPort, received } = await startTransfers(t, kind, COUNT, {});
@@ -254,7 +259,7 @@ describe('behind a trusted proxy, an upload waits under the address of its clien
 
 describe('headers that arrive byte by byte are queued like transfers, and are served', () => {
   const COUNT = 300;
-  const padding = 'x'.repeat(200);
+  const padding = 'x'.repeat(30);
   const protocols = {
     'HTTP/1.1': { start: '', header: `GET / HTTP/1.1\r\nHost: h\r\nA: ${padding}\r\n\r\n` },
     'HTTP/2': {

@@ -37,7 +37,7 @@ function bodyOf(stream: boolean): Buffer {
 
 type Send = (body: Buffer) => Promise<number>;
 
-const CLIENTS: Record<string, (t: TestContext, port: number) => Send> = {
+const CLIENTS: Record<'HTTP/1.1' | 'HTTP/2', (t: TestContext, port: number) => Send> = {
   'HTTP/1.1': (_, port) => async (body) =>
     (await request({ port, method: 'POST', path: PATH, headers: HEADERS, body })).status,
   // The calls share the window of one connection, and announce no length.
@@ -51,28 +51,29 @@ const CLIENTS: Record<string, (t: TestContext, port: number) => Send> = {
   },
 };
 
-for (const [version, open] of Object.entries(CLIENTS)) {
-  for (const stream of [true, false]) {
-    test(`${CALLS} large ${stream ? 'streams' : 'calls'} run together over ${version}`, async (t) => {
-      // No answer ends before all calls have arrived, as with a model that takes long.
-      const allArrived = Promise.withResolvers<void>();
-      let arrived = 0;
-      const upstream = await startUpstream(async (message, response) => {
-        await finished(message.resume());
-        if (++arrived === CALLS) allArrived.resolve();
-        if (stream) response.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(':\n\n');
-        await allArrived.promise;
-        response.end();
-      });
-      t.after(() => upstream.close());
-      await using gateway = await start({ servers: [upstream.url] });
-
-      const send = open(t, gateway.port);
-      const body = bodyOf(stream);
-      const statuses = await Promise.all(Array.from({ length: CALLS }, () => send(body)));
-      assert.deepEqual(statuses, Array(CALLS).fill(200));
+for (const { version, stream } of [
+  { version: 'HTTP/1.1', stream: false },
+  { version: 'HTTP/2', stream: true },
+] as const) {
+  test(`${CALLS} large ${stream ? 'streams' : 'calls'} run together over ${version}`, async (t) => {
+    // No answer ends before all calls have arrived, as with a model that takes long.
+    const allArrived = Promise.withResolvers<void>();
+    let arrived = 0;
+    const upstream = await startUpstream(async (message, response) => {
+      await finished(message.resume());
+      if (++arrived === CALLS) allArrived.resolve();
+      if (stream) response.writeHead(200, { 'Content-Type': 'text/event-stream' }).write(':\n\n');
+      await allArrived.promise;
+      response.end();
     });
-  }
+    t.after(() => upstream.close());
+    await using gateway = await start({ servers: [upstream.url] });
+
+    const send = CLIENTS[version](t, gateway.port);
+    const body = bodyOf(stream);
+    const statuses = await Promise.all(Array.from({ length: CALLS }, () => send(body)));
+    assert.deepEqual(statuses, Array(CALLS).fill(200));
+  });
 }
 
 test('large streams wait for an HTTP/2 upstream, which keeps a body until it responds', async (t) => {

@@ -126,17 +126,14 @@ it('releases admin connections that have timed out', { skip }, async () => {
 
 for (const stage of CUT_OFF_STAGES) {
   describe(`cuts off ${stage}`, { skip }, () => {
-    it('if the client sends too much', async () => {
-      const cell = cellNamed(FLOOD_CELLS, `${stage} / requests`);
-      await using target = await FloodTarget.start(cell.socket.setup);
-      const { outcome, summary } = await target.flood(cell, MEMORY_ONLY);
-      assert.equal(outcome, 'closed', summary);
-    });
+    it('if the upstream breaks off, or the client sends too much', async () => {
+      const breakOff = cellNamed(BREAK_OFF_CELLS, `${stage} / the upstream breaks off`);
+      await using target = await FloodTarget.start(breakOff.socket.setup);
+      await expectCleanBreakOff(target.fixture, breakOff);
 
-    it('if the upstream breaks off', async () => {
-      const cell = cellNamed(BREAK_OFF_CELLS, `${stage} / the upstream breaks off`);
-      await using fixture = await StageFixture.start(cell.socket.setup);
-      await expectCleanBreakOff(fixture, cell);
+      const flood = cellNamed(FLOOD_CELLS, `${stage} / requests`);
+      const { outcome, summary } = await target.flood(flood, MEMORY_ONLY);
+      assert.equal(outcome, 'closed', summary);
     });
 
     it('after a timeout', async () => {
