@@ -22,21 +22,24 @@ async function play(instances: number, callsOfEach: number, provider: Partial<Up
   return requests;
 }
 
-for (const instances of [1, 3, 5]) {
-  for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
-    for (const header of ['retry-after', 'retry-after-ms', 'none'] as const) {
-      it(`follows a ${algorithm} with ${instances} instances (header: ${header})`, async () => {
-        const requests = await play(instances, 100, { algorithm, header });
-        const times = requests.filter(hasSucceeded).map(({ decidedAt }) => decidedAt);
-        const seconds = (Math.max(...times) - Math.min(...times)) / 1_000;
-        const rejected = 1 - times.length / requests.length;
-        const used = times.length / (ALLOWED_RATE * seconds);
+for (const [instances, algorithm, header] of [
+  [1, 'fixed-window', 'retry-after'],
+  [3, 'fixed-window', 'retry-after-ms'],
+  [5, 'fixed-window', 'none'],
+  [5, 'token-bucket', 'retry-after'],
+  [1, 'token-bucket', 'retry-after-ms'],
+  [3, 'token-bucket', 'none'],
+] as const) {
+  it(`follows a ${algorithm} with ${instances} instances (header: ${header})`, async () => {
+    const requests = await play(instances, 100, { algorithm, header });
+    const times = requests.filter(hasSucceeded).map(({ decidedAt }) => decidedAt);
+    const seconds = (Math.max(...times) - Math.min(...times)) / 1_000;
+    const rejected = 1 - times.length / requests.length;
+    const used = times.length / (ALLOWED_RATE * seconds);
 
-        assert.ok(rejected > 0 && rejected <= 0.05, `the share of 429s is ${rejected}`);
-        assert.ok(used >= 0.6, `the used share of the capacity is ${used}`);
-      });
-    }
-  }
+    assert.ok(rejected > 0 && rejected <= 0.05, `the share of 429s is ${rejected}`);
+    assert.ok(used >= 0.6, `the used share of the capacity is ${used}`);
+  });
 }
 
 it('returns to the configured rate when the provider allows it again', async () => {

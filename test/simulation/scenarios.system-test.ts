@@ -7,9 +7,11 @@ import { playHistory } from '../support/simulator/play-history.ts';
 import { SCENARIOS } from '../support/simulator/scenarios.ts';
 
 const SEEDS = [1, 2, 3, 4, 5];
+/** `loads.system-test.ts` plays the hardest loads, and each takes as long as a whole scenario. */
+const PLAYED = SCENARIOS.filter(({ name }) => name !== 'loads');
 
 describe('a scenario', () => {
-  for (const [name, scenarios] of Map.groupBy(SCENARIOS, (scenario) => scenario.name)) {
+  for (const [name, scenarios] of Map.groupBy(PLAYED, (scenario) => scenario.name)) {
     it(`${name} violates no guarantee`, async () => {
       for (const { draw, check } of scenarios) {
         const histories = SEEDS.flatMap((seed) => draw(seed, {}) ?? []);
