@@ -52,11 +52,10 @@ class BalancedLoad {
 
   async #run(): Promise<void> {
     while (this.#isRunning) {
-      for (const key of KEYS) {
-        await Promise.all(this.#targets.map((each) => this.#send(each, key)));
-        await sleep(PAUSE_MS);
-      }
+      const sent = KEYS.flatMap((key) => this.#targets.map((each) => this.#send(each, key)));
+      await Promise.all(sent);
       this.rounds++;
+      await sleep(PAUSE_MS);
     }
   }
 
