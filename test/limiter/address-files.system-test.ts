@@ -4,7 +4,11 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { test } from 'node:test';
+import { parse } from 'yaml';
 import { request } from '../support/clients/http.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
+import type { Gateway } from '../support/instances/gateway-process.ts';
 import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
@@ -13,7 +17,11 @@ const PROXY = '198.51.100.200';
 const CRAWLER = '66.249.66.1';
 const VISITOR = '203.0.113.1';
 
-async function setup(t: TestContext, { workers = 1, blocked = '' } = {}) {
+async function setup<Instance extends RunningApp | Gateway>(
+  t: TestContext,
+  start: (config: object) => Promise<Instance>,
+  blocked = '',
+) {
   const directory = temporaryFolder('lists');
   const replace = (name: string, text: string): void => {
     writeFileSync(join(directory, 'download'), text);
@@ -24,11 +32,8 @@ async function setup(t: TestContext, { workers = 1, blocked = '' } = {}) {
   replace('exempt.txt', '2001:db8::/32');
   replace('crawlers.txt', '66.249.64.0/19');
 
-  const gateway = await startAsChildProcess({
-    config: `
-listen: 127.0.0.1:0
-admin: { listen: 127.0.0.1:0 }
-workers: ${workers}
+  const gateway = await start(
+    parse(`
 trustedProxies: [{ file: ${directory}/proxies.txt }]
 block: [{ file: ${directory}/block.txt }]
 exempt: [{ file: ${directory}/exempt.txt }]
@@ -39,9 +44,9 @@ routes:
   - { match: { path: /closed }, respond: { status: 200 }, limits: [closed] }
   - { match: { path: /trap }, respond: { status: 200 }, limits: [trap] }
   - { respond: { status: 200 } }
-`,
-  });
-  t.after(() => gateway.stop());
+`),
+  );
+  t.after(() => gateway[Symbol.asyncDispose]());
 
   const status = async (from: string, path = '/'): Promise<number> =>
     (await request({ port: gateway.port, path, headers: { 'X-Forwarded-For': from } })).status;
@@ -51,7 +56,7 @@ routes:
 }
 
 test('a changed file applies, and a bad one holds back neither its list nor a reload', async (t) => {
-  const { gateway, replace, status, logged } = await setup(t);
+  const { gateway, replace, status, logged } = await setup(t, startInProcess);
   assert.equal(await status(CRAWLER, '/closed'), 200);
   assert.equal(await status('192.0.2.1', '/closed'), 200);
   assert.equal(await status(VISITOR, '/closed'), 403);
@@ -65,12 +70,10 @@ test('a changed file applies, and a bad one holds back neither its list nor a re
   await logged(/crawlers\.txt: line 2 is not an IP address/);
   await logged(/proxies\.txt: it has no addresses/);
 
-  const file = gateway.configFile ?? assert.fail();
+  const file = gateway.configFile;
   writeFileSync(file, readFileSync(file, 'utf8').replace('192.0.2.1', '192.0.2.2'));
-  await eventually(
-    'the reload applies',
-    async () => (await status('192.0.2.2', '/closed')) === 200,
-  );
+  await request({ port: gateway.adminPort, method: 'POST', path: '/v1/reload' });
+  assert.equal(await status('192.0.2.2', '/closed'), 200);
   assert.equal(await status(VISITOR, '/closed'), 200);
 
   replace('block.txt', VISITOR);
@@ -79,7 +82,7 @@ test('a changed file applies, and a bad one holds back neither its list nor a re
 
 test('a file blocks no private address or trusted proxy, and no proxy is banned', async (t) => {
   const blocked = '10.0.0.0/8\n224.0.0.0/3\n198.51.100.0/24';
-  const { gateway, status, logged } = await setup(t, { blocked });
+  const { gateway, status, logged } = await setup(t, startInProcess, blocked);
 
   assert.equal(await status('198.51.100.1'), 403);
   assert.equal(await status('10.0.0.1'), 200);
@@ -100,7 +103,7 @@ test('a file blocks no private address or trusted proxy, and no proxy is banned'
 });
 
 test('the admin API names a file, and knows the addresses in it', async (t) => {
-  const { gateway } = await setup(t, { blocked: VISITOR });
+  const { gateway } = await setup(t, startInProcess, VISITOR);
   const admin = (path: string, method = 'GET') =>
     fetch(`${gateway.adminUrl}/v1/${path}`, {
       method,
@@ -118,7 +121,7 @@ test('the admin API names a file, and knows the addresses in it', async (t) => {
 });
 
 test('a proxy that leaves the file is no longer trusted on its open connection', async (t) => {
-  const { gateway, replace } = await setup(t, { blocked: VISITOR });
+  const { gateway, replace } = await setup(t, startInProcess, VISITOR);
   // `fetch` keeps its connections open.
   const status = async (): Promise<number> => {
     const response = await fetch(gateway.url, { headers: { 'X-Forwarded-For': VISITOR } });
@@ -132,7 +135,8 @@ test('a proxy that leaves the file is no longer trusted on its open connection',
 });
 
 test('workers follow a file, and new workers get its last valid content', async (t) => {
-  const { gateway, replace, status } = await setup(t, { workers: 2 });
+  const start = (config: object) => startAsChildProcess({ config: { ...config, workers: 2 } });
+  const { gateway, replace, status } = await setup(t, start);
   replace('block.txt', VISITOR);
   await eventually(
     'all three processes have the file',

@@ -1,13 +1,14 @@
-/** Conditions, key parts, a ban and `otherwise` in one configuration, on three processes. */
+/** Conditions, key parts, a ban and `otherwise` in one configuration, on three instances. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { parse } from 'yaml';
 import type { Reply } from '../support/clients/http.ts';
 import { request } from '../support/clients/http.ts';
 import { buildMmdb, COUNTRIES } from '../support/inputs/mmdb.ts';
-import type { Gateway } from '../support/instances/gateway-process.ts';
-import { startAsChildProcess } from '../support/instances/gateway-process.ts';
+import type { RunningApp } from '../support/instances/app.ts';
+import { startInProcess } from '../support/instances/app.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
@@ -50,7 +51,7 @@ interface Visit {
 
 describe('rules on three instances', () => {
   const stack = new AsyncDisposableStack();
-  const instances: Gateway[] = [];
+  const instances: RunningApp[] = [];
 
   before(async () => {
     const folder = temporaryFolder('rules');
@@ -61,8 +62,6 @@ describe('rules on three instances', () => {
       stack.use(await startUpstream((_, response) => void response.end(name))).url;
 
     const config = `
-listen: 127.0.0.1:0
-admin: { listen: 127.0.0.1:0 }
 redis: { url: "${redis.url}", timeout: 10s }
 trustedProxies: [127.0.0.1/32]
 geoip: ["${asnFile}", "${COUNTRIES}"]
@@ -70,7 +69,7 @@ upstreams:
   app: { servers: ["${await serverOf('app')}"] }
   challenge: { servers: ["${await serverOf('challenge')}"] }
 ${RULES}`;
-    for (let i = 0; i < 3; i++) instances.push(stack.use(await startAsChildProcess({ config })));
+    for (let i = 0; i < 3; i++) instances.push(stack.use(await startInProcess(parse(config))));
   });
   after(() => stack.disposeAsync());
 

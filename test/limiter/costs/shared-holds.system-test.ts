@@ -7,8 +7,9 @@ import { after, before, describe, it } from 'node:test';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { startInProcess } from '../../support/instances/app.ts';
+import { runInProcess } from '../../support/instances/command.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { runSluice, startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
 import { startPeerFleet } from '../../support/instances/peer-fleet.ts';
 import { startRedis } from '../../support/servers/redis.ts';
@@ -142,6 +143,8 @@ async function untilCalls(
   await eventually(
     () => `${JSON.stringify(expected)}, with ${provider.running.length} running`,
     async () => {
+      if (provider.running.length !== expected.running) return false;
+
       const queued = instances.map(({ adminUrl }) => metric(adminUrl, /^sluice_queue_length/));
       const waiting = (await Promise.all(queued)).reduce((sum, count) => sum + count);
       return provider.running.length === expected.running && waiting === expected.waiting;
@@ -182,7 +185,7 @@ describe('a shared budget', { concurrency: 2 }, () => {
     const app = stack.use(await startInProcess(settingsOf(provider)));
     stack.use(provider.upstream);
     const quota = async (): Promise<string> =>
-      (await runSluice(['quota', 'sk-ada', '--admin', `127.0.0.1:${app.adminPort}`])).stdout;
+      (await runInProcess(['quota', 'sk-ada', '--admin', `127.0.0.1:${app.adminPort}`])).stdout;
 
     const first = startCalls([app], 1, 'sk-ada');
     await untilCalls(provider, [app], { running: 1, waiting: 0 });

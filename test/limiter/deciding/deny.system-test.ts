@@ -1,14 +1,15 @@
-/** `deny`, a trap, a ban and a blocked user agent in one configuration, on two processes. */
+/** `deny`, a trap, a ban and a blocked user agent in one configuration, on two instances. */
 import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
+import { parse } from 'yaml';
 import { loadConfig } from '../../../src/config/load-config.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import { buildMmdb } from '../../support/inputs/mmdb.ts';
-import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startUpstream } from '../../support/stand-ins/upstream.ts';
@@ -40,7 +41,7 @@ interface Visit {
 
 describe('deny and bans on two instances', () => {
   const stack = new AsyncDisposableStack();
-  const instances: Gateway[] = [];
+  const instances: RunningApp[] = [];
   let config = '';
 
   before(async () => {
@@ -51,8 +52,6 @@ describe('deny and bans on two instances', () => {
     const app = stack.use(await startUpstream((_, response) => void response.end()));
 
     config = `
-listen: 127.0.0.1:0
-admin: { listen: 127.0.0.1:0 }
 redis: { url: "${redis.url}", timeout: 10s }
 trustedProxies: [127.0.0.1/32]
 geoip: ["${countryFile}"]
@@ -61,7 +60,7 @@ upstreams:
 routes:
   - { upstream: app, limits: [admin, abroad, trap, per-client] }
 ${RULES}`;
-    for (let i = 0; i < 2; i++) instances.push(stack.use(await startAsChildProcess({ config })));
+    for (let i = 0; i < 2; i++) instances.push(stack.use(await startInProcess(parse(config))));
   });
   after(() => stack.disposeAsync());
 

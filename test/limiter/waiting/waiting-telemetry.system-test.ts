@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { openPage, startBrowser, textOf } from '../../support/clients/browser.ts';
 import { formatRequest, HttpConnection, request } from '../../support/clients/http.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Gateway } from '../../support/instances/gateway-process.ts';
 import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { metric } from '../../support/instances/metrics.ts';
@@ -12,13 +14,15 @@ import { startUpstream } from '../../support/stand-ins/upstream.ts';
 import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 
+type Instance = RunningApp | Gateway;
+
 /** Waits until the samples of a metric that start with `series` have this sum. */
-async function reaches({ adminUrl }: Gateway, series: string, sum: number): Promise<void> {
+async function reaches({ adminUrl }: Instance, series: string, sum: number): Promise<void> {
   const pattern = new RegExp(`^${series}`);
   await eventually(`${series} is ${sum}`, async () => (await metric(adminUrl, pattern)) === sum);
 }
 
-function loggedRequest(gateway: Gateway, path: string) {
+function loggedRequest(gateway: Instance, path: string) {
   const find = () =>
     gateway
       .stdout()
@@ -37,18 +41,17 @@ describe('waiting requests', () => {
         if (message.url === '/holds') await release.promise;
         response.end('ok');
       });
-      await using gateway = await startAsChildProcess({
-        config: {
-          listen: '127.0.0.1:0',
-          admin: { listen: '127.0.0.1:0' },
-          workers,
-          redis: { url: redis.url, timeout: PATIENCE },
-          tracing: { endpoint: collector.url, sample: 1 },
-          upstreams: { app: { servers: [upstream.url] } },
-          routes: [{ upstream: 'app', limits: ['app'] }],
-          limits: { app: { key: 'ip', algorithm: 'concurrency', max: 1, wait: '60s' } },
-        },
-      });
+      const config = {
+        workers,
+        redis: { url: redis.url, timeout: PATIENCE },
+        tracing: { endpoint: collector.url, sample: 1 },
+        upstreams: { app: { servers: [upstream.url] } },
+        routes: [{ upstream: 'app', limits: ['app'] }],
+        limits: { app: { key: 'ip', algorithm: 'concurrency', max: 1, wait: '60s' } },
+      };
+      await using gateway = await (workers === 1
+        ? startInProcess(config)
+        : startAsChildProcess({ config }));
       const send = (path: string) => fetch(gateway.url + path).then((reply) => reply.text());
 
       const holds = send('/holds');
@@ -110,13 +113,9 @@ describe('waiting requests', () => {
 
   it('are on the dashboard', async () => {
     await using browser = await startBrowser();
-    await using gateway = await startAsChildProcess({
-      config: {
-        listen: '127.0.0.1:0',
-        admin: { listen: '127.0.0.1:0' },
-        routes: [{ respond: { status: 200 }, limits: ['provider'] }],
-        limits: { provider: { key: 'ip', algorithm: 'token-bucket', rate: '1/10m', wait: '1h' } },
-      },
+    await using gateway = await startInProcess({
+      routes: [{ respond: { status: 200 }, limits: ['provider'] }],
+      limits: { provider: { key: 'ip', algorithm: 'token-bucket', rate: '1/10m', wait: '1h' } },
     });
     await request({ port: gateway.port });
     await using waiting = await HttpConnection.open(gateway.port);
