@@ -13,7 +13,8 @@ import {
   startInProcess,
   startInProcessWithForwardAuth,
 } from '../support/instances/app.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -112,7 +113,7 @@ describe('an instance that starts without its records', { concurrency: true }, (
 
   it('waits by default, and names the cause first in sluice status', async () => {
     await using app = await startInProcess({ ...IN_OUTAGE, startupTimeout: undefined });
-    const { stdout } = await runSluice(['status', '--admin', `127.0.0.1:${app.adminPort}`]);
+    const { stdout } = await runInProcess(['status', '--admin', `127.0.0.1:${app.adminPort}`]);
     const [, firstProblem = ''] = stdout.split('\n\n');
     assert.match(firstProblem, /This instance is not ready\n.*from Redis yet.*ECONNREFUSED/);
   });
@@ -189,15 +190,21 @@ describe('an instance that starts without its records', { concurrency: true }, (
 describe('30 seconds after a start without startupTimeout', { concurrency: true }, () => {
   const UNSET = { ...IN_OUTAGE, startupTimeout: undefined };
 
-  /** Starts an instance, and moves its clock ahead. A changed timeout makes it look at the clock. */
+  /** Starts an instance, moves its clock ahead, and fires the timer of its wait. */
   async function startAndWait(config: object): Promise<RunningApp> {
     let aheadMs = 0;
-    const clock = systemClockWith({ monotonic: () => systemClock.monotonic() + aheadMs });
+    let onTimeout = (): void => assert.fail('the wait has no timer');
+    const clock = systemClockWith({
+      monotonic: () => systemClock.monotonic() + aheadMs,
+      after: (ms, fn) => {
+        if (ms > 10_000 && ms <= 30_000) onTimeout = fn;
+        return systemClock.after(ms, fn);
+      },
+    });
     const app = await startInProcess(config, clock);
     assert.equal(await probe(app), 503);
-    await reloadTimeout(app, '1h');
     aheadMs = 30_000;
-    await reloadTimeout(app, undefined);
+    onTimeout();
     return app;
   }
 
@@ -280,7 +287,10 @@ describe('an instance that starts without the keys of an issuer', { concurrency:
       await using partner = await startIssuer();
       partner.works = false;
       const jwt = { ...main.jwt, otherIssuers: { partner: partner.jwt } };
-      await using gateway = await startAsChildProcess({ config: { ...CONFIG, jwt, workers } });
+      const config = { ...CONFIG, jwt, workers };
+      await using gateway = await (workers === 1
+        ? startInProcess(config)
+        : startAsChildProcess({ config }));
 
       const reasons = await reasonsOf(gateway);
       assert.ok(reasons.includes(`the keys of ${partner.jwt.issuer} have not been loaded yet`));
@@ -324,7 +334,7 @@ it('with a token, sluice status and the log show the cause, but a probe does not
   await using app = await startInProcess({ ...CONFIG, redis, admin });
 
   const args = ['status', '--admin', `127.0.0.1:${app.adminPort}`];
-  const { stdout } = await runSluice(args, { env: { SLUICE_ADMIN_TOKEN: token } });
+  const { stdout } = await runInProcess(args, { env: { SLUICE_ADMIN_TOKEN: token } });
 
   assert.match(stdout, NO_RECORDS);
   assert.match(app.stdout(), NO_RECORDS);
