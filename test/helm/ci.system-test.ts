@@ -69,7 +69,7 @@ describe('values for each sharing strategy', { concurrency: 2 }, () => {
     await Promise.all(
       [...files].map(async ([name, file]) => rendered.set(name, await render({ files: [file] }))),
     );
-    rendered.set('default', await render());
+    rendered.set('default', await render({ chart: CHART }));
   });
   after(() => {
     certificates.remove();

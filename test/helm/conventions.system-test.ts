@@ -4,7 +4,7 @@ import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { parse, stringify } from 'yaml';
-import { at, CHART, helm, render, renderedConfig } from '../support/helm/chart.ts';
+import { at, CHART, helm, quickChart, render, renderedConfig } from '../support/helm/chart.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 
 describe('the chart', { concurrency: 2 }, () => {
@@ -25,7 +25,7 @@ describe('the chart', { concurrency: 2 }, () => {
     }));
     const parent = { apiVersion: 'v2', name: 'shop', version: '1.0.0', dependencies };
     writeFileSync(join(chart, 'Chart.yaml'), stringify(parent));
-    cpSync(CHART, join(chart, 'charts/sluice'), { recursive: true });
+    cpSync(quickChart(), join(chart, 'charts/sluice'), { recursive: true });
 
     const rendered = await render({ chart, values });
     assert.ok(!rendered.has('Deployment', 'spare'));
@@ -101,7 +101,7 @@ describe('the chart', { concurrency: 2 }, () => {
       const run = await helm([
         'install',
         'rel',
-        CHART,
+        quickChart(),
         '--dry-run=client',
         '-f',
         file,

@@ -8,7 +8,7 @@ import { cpSync, existsSync, mkdirSync, readdirSync, rmSync, writeFileSync } fro
 import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import { stringify } from 'yaml';
-import { at, CHART, list, render } from '../support/helm/chart.ts';
+import { at, CHART, list, quickChart, render } from '../support/helm/chart.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { requireServer } from '../support/servers/servers.ts';
 import { typeErrors, validate } from './kubernetes-types.ts';
@@ -36,7 +36,7 @@ describe('rules and dashboards', () => {
   const dir = temporaryFolder('chart-copy');
   const chart = join(dir, 'sluice');
   before(() => {
-    cpSync(CHART, chart, { recursive: true });
+    cpSync(quickChart(), chart, { recursive: true });
     for (const folder of ['rules', 'dashboards']) {
       rmSync(join(chart, folder), { recursive: true, force: true });
       mkdirSync(join(chart, folder));

@@ -3,7 +3,15 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { parse } from 'yaml';
 import type { Rendered } from '../support/helm/chart.ts';
-import { at, config, container, list, render, renderedConfig } from '../support/helm/chart.ts';
+import {
+  at,
+  CHART,
+  config,
+  container,
+  list,
+  render,
+  renderedConfig,
+} from '../support/helm/chart.ts';
 
 const limits = (sharing: string): object => ({
   limits: { 'per-client': { key: 'ip', rate: '100/1m', sharing } },
@@ -142,8 +150,8 @@ describe('sharing between instances', { concurrency: 2 }, () => {
 
 describe('secrets', { concurrency: 2 }, () => {
   it('are random by default, and can be set', async () => {
-    const one = await render({ values: { config: config() } });
-    const two = await render({ values: { config: config() } });
+    const one = await render({ chart: CHART, values: { config: config() } });
+    const two = await render({ chart: CHART, values: { config: config() } });
     assert.match(secretValue(one, 'admin-token'), /^[A-Za-z0-9]{40}$/);
     assert.notEqual(secretValue(one, 'admin-token'), secretValue(two, 'admin-token'));
     assert.deepEqual(annotations(one), annotations(two));

@@ -1,6 +1,6 @@
 /** Renders the chart with the real helm, and returns the manifests. */
 import { execFile } from 'node:child_process';
-import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseAllDocuments } from 'yaml';
@@ -8,6 +8,23 @@ import { temporaryFolder } from '../machine/temporary-folder.ts';
 import { requireServer } from '../servers/servers.ts';
 
 export const CHART = fileURLToPath(new URL('../../../helm/sluice', import.meta.url));
+
+let quickCopy: string | undefined;
+
+/**
+ * Returns the path of a copy of the chart whose checksums of secrets skip scrypt, which takes more
+ * than half of the time of a render. Tests of these checksums use `CHART`.
+ */
+export function quickChart(): string {
+  if (quickCopy !== undefined) return quickCopy;
+
+  quickCopy = join(temporaryFolder('quick-chart'), 'sluice');
+  cpSync(CHART, quickCopy, { recursive: true });
+  for (const path of ['templates/_credentials.tpl', 'templates/redis.yaml']) {
+    writeFileSync(join(quickCopy, path), readChartFile(path).replaceAll('derivePassword', 'print'));
+  }
+  return quickCopy;
+}
 
 /** Any part of a manifest. `at` gets a nested value. */
 export type Json =
@@ -31,6 +48,7 @@ export interface RenderOptions {
   /** Values, and value files that are applied before them. */
   readonly values?: object;
   readonly files?: readonly string[];
+  /** By default, {@link quickChart}. */
   readonly chart?: string;
   /** Names of the release and its namespace. */
   readonly release?: string;
@@ -99,7 +117,13 @@ export async function render(options: RenderOptions = {}): Promise<Rendered> {
 
 /** Like {@link render}, but returns helm's output if it fails. */
 export async function tryRender(options: RenderOptions): Promise<Run> {
-  const { values = {}, files = [], chart = CHART, release = 'rel', namespace = 'shop' } = options;
+  const {
+    values = {},
+    files = [],
+    chart = quickChart(),
+    release = 'rel',
+    namespace = 'shop',
+  } = options;
   const dir = temporaryFolder('values');
   try {
     const own = join(dir, 'values.json');
