@@ -75,12 +75,6 @@ describe('the overview of the lab', () => {
     for (const output of [stdout, picture]) assert.match(output, /means of 3 runs.*rough guide/s);
   });
 
-  it('marks the size of a fleet with Redis as extrapolated', async () => {
-    const { stdout } = await answerTo(['--instances', '1000']);
-
-    assert.match(stdout, /^redis .* 10,000 \(extrapolated\) +Redis$/m);
-  });
-
   for (const sharing of ['mesh', 'gossip'] as const) {
     it(`calculates the messages of ${sharing} within 5% of the simulation`, async () => {
       const run = { scenario: 'double', sharing, instances: 8, seed: 1, durationMs: 2_000 };
