@@ -8,7 +8,7 @@ import { hashText } from '../../src/request/keys/key-hash.ts';
 import { request } from '../support/clients/http.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { startInProcess } from '../support/instances/app.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { startUpstream } from '../support/stand-ins/upstream.ts';
 
 /** Express has no types. */
@@ -77,7 +77,7 @@ for (const kind of ['cookie', 'query']) {
     }
 
     const run = ({ adminPort }: RunningApp, ...args: readonly string[]) =>
-      runSluice([...args, '--admin', `127.0.0.1:${adminPort}`], {
+      runInProcess([...args, '--admin', `127.0.0.1:${adminPort}`], {
         env: { SLUICE_ADMIN_TOKEN: TOKEN },
       });
 

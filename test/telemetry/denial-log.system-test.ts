@@ -5,8 +5,9 @@ import { join } from 'node:path';
 import { it } from 'node:test';
 import { request } from '../support/clients/http.ts';
 import { logLines } from '../support/instances/app.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { eventually } from '../support/time/eventually.ts';
 
@@ -50,7 +51,7 @@ for (const workers of [1, 2]) {
 
     const log = join(dir, `${workers}.log`);
     writeFileSync(log, gateway.stdout());
-    const { stdout } = await runSluice(['replay', '--limit', '1/1h', log]);
+    const { stdout } = await runInProcess(['replay', '--limit', '1/1h', log]);
     assert.match(stdout, new RegExp(` ${leftOut} throttled requests missing .*log.denials: all`));
   });
 }

@@ -10,7 +10,7 @@ import { request } from '../support/clients/http.ts';
 import { readRecipe } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
-import { runSluice } from '../support/instances/gateway-process.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startRedisCluster } from '../support/servers/redis-cluster.ts';
@@ -243,7 +243,7 @@ describe('the line of a denial', () => {
     });
     assert.equal(searchLog(app, '2001-01-01T10:03'), '');
 
-    const { code, stdout } = await runSluice(['replay', '--limit', '1/1h', LOG]);
+    const { code, stdout } = await runInProcess(['replay', '--limit', '1/1h', LOG]);
     assert.equal(code, 0);
     assert.match(stdout, /\b5 requests/);
   });

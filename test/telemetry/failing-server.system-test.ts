@@ -11,7 +11,7 @@ import { rawRequest } from '../support/clients/raw-http.ts';
 import { readRecipe } from '../support/docs/markdown.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
-import { startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { MAIN_FILE, startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { requireServer } from '../support/servers/servers.ts';
@@ -125,7 +125,7 @@ describe('the line of a response from an upstream', () => {
     await using _broken = await startUpstream(failing, `${NET}.2`, port);
     const url = `http://app.test:${port}`;
     await using app = await startAsChildProcess({
-      program: [...usingNameServer(t, `${NET}.53`), process.execPath, 'src/main.ts'],
+      program: [...usingNameServer(t, `${NET}.53`), process.execPath, MAIN_FILE],
       config: {
         listen: '127.0.0.1:0',
         admin: { listen: '127.0.0.1:0' },

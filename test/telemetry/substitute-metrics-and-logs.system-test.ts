@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { request } from '../support/clients/http.ts';
+import { runInProcess } from '../support/instances/command.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { runSluice, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { metric } from '../support/instances/metrics.ts';
 import type { Redis } from '../support/servers/redis.ts';
 import type { RedisCluster } from '../support/servers/redis-cluster.ts';
@@ -70,7 +71,7 @@ function untilMetric({ adminUrl }: Gateway, series: RegExp, expected: number): P
 }
 
 function run({ adminPort }: Gateway, command: readonly string[]) {
-  return runSluice([...command, '--admin', `127.0.0.1:${adminPort}`]);
+  return runInProcess([...command, '--admin', `127.0.0.1:${adminPort}`]);
 }
 
 /** Repeats a command until its output matches, and returns that result. */
