@@ -57,7 +57,6 @@ describe('three instances on one Redis', () => {
   for (const limit of [
     { algorithm: 'fixed-window', rate: `100/${ENDLESS}` },
     { algorithm: 'sliding-window', rate: '100/1h' },
-    { algorithm: 'sliding-window', rate: '100/1h' },
   ]) {
     it(`${JSON.stringify(limit)}: allow 100 despite script flushes and wrong clocks`, async () => {
       const clockOffsets = [HOUR, -HOUR, 0];

@@ -6,8 +6,8 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { request } from '../../support/clients/http.ts';
 import { readAclRule } from '../../support/docs/redis-acl-rule.ts';
-import type { Gateway } from '../../support/instances/gateway-process.ts';
-import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import type { RunningApp } from '../../support/instances/app.ts';
+import { startInProcess } from '../../support/instances/app.ts';
 import type { Redis } from '../../support/servers/redis.ts';
 import type { RedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
@@ -24,8 +24,6 @@ const KEYS = Array.from({ length: 8 }, (_, i) => `key${i}`);
 
 function configOf(team: string, cluster: RedisCluster, upstream: string): object {
   return {
-    listen: '127.0.0.1:0',
-    admin: { listen: '127.0.0.1:0' },
     log: { access: 'off' },
     redis: {
       cluster: cluster.addresses.map(({ host, port }) => `redis://${host}:${port}`),
@@ -52,7 +50,7 @@ function configOf(team: string, cluster: RedisCluster, upstream: string): object
 describe('two teams on one cluster', () => {
   let cluster: RedisCluster;
   let upstream: Upstream;
-  let gateways: readonly (readonly Gateway[])[] = [];
+  let gateways: readonly (readonly RunningApp[])[] = [];
   before(async () => {
     cluster = await startRedisCluster({ replicas: 0 });
     for (const node of cluster.nodes) {
@@ -61,14 +59,12 @@ describe('two teams on one cluster', () => {
     upstream = await startUpstream();
     gateways = await Promise.all(
       TEAMS.map((team) =>
-        Promise.all(
-          [0, 1].map(() => startAsChildProcess({ config: configOf(team, cluster, upstream.url) })),
-        ),
+        Promise.all([0, 1].map(() => startInProcess(configOf(team, cluster, upstream.url)))),
       ),
     );
   });
   after(async () => {
-    await Promise.all(gateways.flat().map((gateway) => gateway.stop()));
+    await Promise.all(gateways.flat().map((gateway) => gateway[Symbol.asyncDispose]()));
     await upstream.close();
     await cluster.stop();
   });

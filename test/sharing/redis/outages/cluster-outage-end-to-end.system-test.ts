@@ -3,22 +3,19 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { hashText } from '../../../../src/request/keys/key-hash.ts';
 import { request } from '../../../support/clients/http.ts';
-import type { Gateway } from '../../../support/instances/gateway-process.ts';
-import { startAsChildProcess } from '../../../support/instances/gateway-process.ts';
+import { startInProcess } from '../../../support/instances/app.ts';
 import { startRedisCluster } from '../../../support/servers/redis-cluster.ts';
 import { startUpstream } from '../../../support/stand-ins/upstream.ts';
 import { ENDLESS } from '../../../support/time/endless-window.ts';
 import { eventually } from '../../../support/time/eventually.ts';
 
-const LIMIT = 20;
+const LIMIT = 6;
 
 describe('instances on a cluster', { concurrency: 2 }, () => {
   it('clients get only 200 and 429; limits hold before and after a primary’s crash', async () => {
     await using cluster = await startRedisCluster();
     await using upstream = await startUpstream();
     const config = {
-      listen: '127.0.0.1:0',
-      admin: { listen: '127.0.0.1:0' },
       log: { access: 'off' },
       redis: {
         cluster: cluster.addresses.slice(0, 3).map(({ host, port }) => `redis://${host}:${port}`),
@@ -36,34 +33,29 @@ describe('instances on a cluster', { concurrency: 2 }, () => {
         },
       },
     };
-    const gateways = await Promise.all([
-      startAsChildProcess({ config }),
-      startAsChildProcess({ config }),
-    ]);
-    try {
-      const status = async (gateway: Gateway | undefined, key: string): Promise<number> =>
-        (await request({ port: gateway?.port ?? 0, headers: { 'x-key': key } })).status;
-      const countAllowed = async (key: string): Promise<number> => {
-        const requests = Array.from({ length: 3 * LIMIT }, (_, n) => status(gateways[n % 2], key));
-        const statuses = await Promise.all(requests);
-        assert.ok(statuses.every((each) => each === 200 || each === 429));
-        return statuses.filter((each) => each === 200).length;
-      };
-      let attempts = 0;
-      const exact = async (): Promise<boolean> => {
-        attempts += 1;
-        const keys = Array.from({ length: 6 }, (_, i) => `a${attempts}-${i}`);
-        return (await Promise.all(keys.map(countAllowed))).every((each) => each === LIMIT);
-      };
-      await eventually('exact over all shards', exact, { every: 50 });
-      await (await cluster.primaryOf('any')).kill9();
-      // Without its shard, each instance allows its share, half of the limit. A key may be counted
-      // both in Redis and in memory.
-      assert.ok((await countAllowed('during')) <= 2 * LIMIT);
-      await eventually('exact again', exact, { every: 50 });
-    } finally {
-      await Promise.all(gateways.map((gateway) => gateway.stop()));
-    }
+    await using first = await startInProcess(config);
+    await using second = await startInProcess(config);
+    const status = async (n: number, key: string): Promise<number> =>
+      (await request({ port: (n % 2 === 0 ? first : second).port, headers: { 'x-key': key } }))
+        .status;
+    const countAllowed = async (key: string): Promise<number> => {
+      const requests = Array.from({ length: 3 * LIMIT }, (_, n) => status(n, key));
+      const statuses = await Promise.all(requests);
+      assert.ok(statuses.every((each) => each === 200 || each === 429));
+      return statuses.filter((each) => each === 200).length;
+    };
+    let attempts = 0;
+    const exact = async (): Promise<boolean> => {
+      attempts += 1;
+      const keys = Array.from({ length: 6 }, (_, i) => `a${attempts}-${i}`);
+      return (await Promise.all(keys.map(countAllowed))).every((each) => each === LIMIT);
+    };
+    await eventually('exact over all shards', exact, { every: 50 });
+    await (await cluster.primaryOf('any')).kill9();
+    // Without its shard, each instance allows its share, half of the limit. A key may be counted
+    // both in Redis and in memory.
+    assert.ok((await countAllowed('during')) <= 2 * LIMIT);
+    await eventually('exact again', exact, { every: 50 });
   });
 
   it('with a global limit on a frozen shard, limits per key hold on other shards', async (t) => {
@@ -71,8 +63,6 @@ describe('instances on a cluster', { concurrency: 2 }, () => {
     await using upstream = await startUpstream();
     const shared = { algorithm: 'fixed-window', sharing: 'redis', onFailure: 'allow' };
     const config = {
-      listen: '127.0.0.1:0',
-      admin: { listen: '127.0.0.1:0' },
       log: { access: 'off' },
       redis: {
         cluster: cluster.addresses.map(({ host, port }) => `redis://${host}:${port}`),
@@ -87,12 +77,11 @@ describe('instances on a cluster', { concurrency: 2 }, () => {
         'per-key': { ...shared, key: 'header:x-key', rate: `${LIMIT}/${ENDLESS}` },
       },
     };
-    const gateways = await Promise.all([
-      startAsChildProcess({ config }),
-      startAsChildProcess({ config }),
-    ]);
+    await using first = await startInProcess(config);
+    await using second = await startInProcess(config);
     const status = async (n: number, key: string): Promise<number> =>
-      (await request({ port: gateways[n % 2]?.port ?? 0, headers: { 'x-key': key } })).status;
+      (await request({ port: (n % 2 === 0 ? first : second).port, headers: { 'x-key': key } }))
+        .status;
     /** The node that has the counter, and the units in it. */
     const find = async (
       limit: string,
@@ -105,35 +94,31 @@ describe('instances on a cluster', { concurrency: 2 }, () => {
       }
       return undefined;
     };
-    try {
-      const keys = Array.from({ length: 24 }, (_, i) => `key${i}`);
-      await eventually('every key is counted', async () => {
-        await Promise.all(keys.map((key, i) => status(i, key)));
-        return !(await Promise.all(keys.map((key) => find('per-key', key)))).includes(undefined);
-      });
-      const frozenPort = (await find('whole'))?.port;
-      const frozen = cluster.nodes.find(({ port }) => port === frozenPort);
-      const others: { key: string; used: number }[] = [];
-      for (const key of keys) {
-        const { port, used = 0 } = (await find('per-key', key)) ?? {};
-        if (port !== frozenPort) others.push({ key, used });
-      }
-      assert.ok(frozen !== undefined && others.length > 6);
-      frozen.freeze();
-      const seen = await Promise.all(
-        others.map(async ({ key, used }) => {
-          const statuses = await Promise.all(
-            Array.from({ length: 3 * LIMIT }, (_, n) => status(n, key)),
-          );
-          assert.ok(statuses.every((each) => each === 200 || each === 429));
-          return used + statuses.filter((each) => each === 200).length;
-        }),
-      );
-      t.diagnostic(`allowed of ${LIMIT}, for each key on the other shards: ${seen.join(' ')}`);
-      assert.deepEqual(new Set(seen), new Set([LIMIT]));
-      frozen.thaw();
-    } finally {
-      await Promise.all(gateways.map((gateway) => gateway.stop()));
+    const keys = Array.from({ length: 24 }, (_, i) => `key${i}`);
+    await eventually('every key is counted', async () => {
+      await Promise.all(keys.map((key, i) => status(i, key)));
+      return !(await Promise.all(keys.map((key) => find('per-key', key)))).includes(undefined);
+    });
+    const frozenPort = (await find('whole'))?.port;
+    const frozen = cluster.nodes.find(({ port }) => port === frozenPort);
+    const others: { key: string; used: number }[] = [];
+    for (const key of keys) {
+      const { port, used = 0 } = (await find('per-key', key)) ?? {};
+      if (port !== frozenPort) others.push({ key, used });
     }
+    assert.ok(frozen !== undefined && others.length > 6);
+    frozen.freeze();
+    const seen = await Promise.all(
+      others.map(async ({ key, used }) => {
+        const statuses = await Promise.all(
+          Array.from({ length: 3 * LIMIT }, (_, n) => status(n, key)),
+        );
+        assert.ok(statuses.every((each) => each === 200 || each === 429));
+        return used + statuses.filter((each) => each === 200).length;
+      }),
+    );
+    t.diagnostic(`allowed of ${LIMIT}, for each key on the other shards: ${seen.join(' ')}`);
+    assert.deepEqual(new Set(seen), new Set([LIMIT]));
+    frozen.thaw();
   });
 });
