@@ -9,6 +9,7 @@ import type { Redis } from '../support/servers/redis.ts';
 import { startRedis } from '../support/servers/redis.ts';
 import { startClusterNode } from '../support/servers/redis-cluster.ts';
 import { startRedisSentinel } from '../support/servers/redis-sentinel.ts';
+import { LIBRARY_URL } from './library-url.ts';
 
 const STATES: Readonly<Record<string, (redis: Redis) => unknown>> = {
   up: () => {},
@@ -44,7 +45,7 @@ describe('a script that does not close its limiter', { concurrency: true }, () =
  */
 async function assertEndsAfterCalls(redis: string | object): Promise<void> {
   const code = `
-    import { createLimiter } from '${new URL('../../src/library/index.ts', import.meta.url)}';
+    import { createLimiter } from '${LIBRARY_URL}';
     const { take } = createLimiter({ name: 'api', rate: '5/1m', redis: ${JSON.stringify(redis)} });
     console.log((await take('a')).remaining, (await take('a')).remaining);
     let ticks = 0;
@@ -65,7 +66,7 @@ describe('a script whose only work is a call that waits', { concurrency: true },
   for (const [ending, [preparation, allowed]] of Object.entries(ENDINGS)) {
     it(`ends after the call ${ending}`, async () => {
       const code = `
-        import { createLimiter } from '${new URL('../../src/library/index.ts', import.meta.url)}';
+        import { createLimiter } from '${LIBRARY_URL}';
         const limiter = createLimiter({ rate: '5/1m' });
         ${preparation}
         console.log(String((await limiter.take('a', { wait: '10m' })).allowed));`;
@@ -78,7 +79,7 @@ it('a script with a monthly quota and without `data` leaves no file', async () =
   const folder = temporaryFolder('library');
   writeFileSync(join(folder, 'sluice.yaml'), 'limits: { api: { key: ip, rate: 5/1mo } }');
   const code = `
-    import { createLimiter } from '${new URL('../../src/library/index.ts', import.meta.url)}';
+    import { createLimiter } from '${LIBRARY_URL}';
     process.chdir(${JSON.stringify(folder)});
     process.env.STATE_DIRECTORY = process.cwd();
     const limiter = createLimiter('sluice.yaml');
