@@ -15,17 +15,21 @@ import { createServer as createHttp2Server } from 'node:http2';
 import { createServer as createHttpsServer } from 'node:https';
 import type { AddressInfo, Server, Socket } from 'node:net';
 import { join } from 'node:path';
+import { execPath } from 'node:process';
 import type { Readable, Writable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import { describe, it } from 'node:test';
 import type { SecureContextOptions } from 'node:tls';
+import { build } from 'esbuild';
 import { CLAIM_STEP_BYTES } from '../../src/overload/body-memory.ts';
 import { memoryBudget } from '../../src/overload/memory-budget.ts';
 import { WAIT_BYTES } from '../../src/proxy/queue-wait.ts';
+// biome-ignore lint/style/noRestrictedImports: this test measures the bundle
+import { bundleOptions } from '../../tools/build.ts';
 import { RawClient } from '../support/clients/raw-http.ts';
 import { createCertificates } from '../support/inputs/certificates.ts';
 import type { Gateway } from '../support/instances/gateway-process.ts';
-import { FROM_SOURCES, startAsChildProcess } from '../support/instances/gateway-process.ts';
+import { startAsChildProcess } from '../support/instances/gateway-process.ts';
 import { freePort } from '../support/machine/free-port.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 import { startRedis } from '../support/servers/redis.ts';
@@ -46,6 +50,7 @@ const VERSIONS: readonly Version[] = ['HTTP/1.1', 'HTTP/2'];
 const EVENT = 'data: {}\n\n';
 /** With this limit, Sluice reads each body completely before it decides. */
 const READS_BODY = { key: 'body:model|ip', rate: '100000/1m' };
+const BUNDLE = join(import.meta.dirname, '../../.cache/probed-dist');
 
 /** How to make Sluice hold requests at a place. */
 interface Setup extends Additions {
@@ -299,6 +304,25 @@ it('512 MiB have room for 7,000 event streams of browsers without TLS', async (t
   }
 });
 
+let bundling: Promise<unknown> | undefined;
+
+/** Bundles Sluice with the probe, which patches its modules. The sources start much more slowly. */
+function bundleWithProbe(): Promise<unknown> {
+  bundling ??= build({
+    ...bundleOptions,
+    entryPoints: { main: 'src/main.ts', probe: 'test/performance/memory-probe.ts' },
+    absWorkingDir: join(import.meta.dirname, '../..'),
+    outdir: BUNDLE,
+    format: 'esm',
+    splitting: true,
+    // Some dependencies are CommonJS modules, which call `require`.
+    banner: {
+      js: "const require = process.getBuiltinModule('module').createRequire(import.meta.url);",
+    },
+  });
+  return bundling;
+}
+
 /** Sluice with `memory-probe.ts`, and its clients. */
 class ProbedSluice {
   readonly process: Gateway;
@@ -318,12 +342,12 @@ class ProbedSluice {
     const pipe = join(directory, 'pipe');
     execFileSync('mkfifo', [pipe]);
 
-    const [node, main] = FROM_SOURCES;
+    await bundleWithProbe();
     // Machine code that comes and goes would be mistaken for the memory of requests.
     const flags = ['--no-opt', '--no-maglev', '--no-sparkplug', '--no-flush-bytecode'];
-    const probe = join(import.meta.dirname, 'memory-probe.ts');
+    const files = ['--import', join(BUNDLE, 'probe.js'), join(BUNDLE, 'main.js')];
     const process = await startAsChildProcess({
-      program: [node, ...flags, '--expose-gc', '--import', probe, main],
+      program: [execPath, ...flags, '--expose-gc', ...files],
       env: { UV_THREADPOOL_SIZE: '1', PROBE_PIPE: pipe, ...setup.env },
       config: {
         listen: '127.0.0.1:0',

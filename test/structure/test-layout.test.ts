@@ -38,6 +38,7 @@ const RUN_BY_PATH = ['test/performance/expensive-request-search.ts', 'tools/upgr
 /** These tests may use tools/, because their subjects are the bundle and the tools' help. */
 const USERS_OF_TOOLS = [
   'test/performance/prototypes.system-test.ts',
+  'test/performance/retained-memory.system-test.ts',
   'test/structure/tools-help.long-test.ts',
   'test/structure/test-layout.test.ts',
 ];
