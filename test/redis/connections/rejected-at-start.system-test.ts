@@ -1,6 +1,6 @@
 /**
  * A Redis that rejects the instance: reported at start in one line, and later like any other
- * failure.
+ * failure. Some tests use a process, to see that no client library adds to its output.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
@@ -13,8 +13,12 @@ import { after, before, describe, it } from 'node:test';
 import { hashSlot } from '../../../src/redis/connections/hash-slot.ts';
 import { redisKeys } from '../../../src/redis/redis-keys.ts';
 import { request } from '../../support/clients/http.ts';
-import type { CommandResult } from '../../support/instances/gateway-process.ts';
-import { runSluice, startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import { logLines, startInProcess } from '../../support/instances/app.ts';
+import {
+  ANY_PORTS,
+  runSluice,
+  startAsChildProcess,
+} from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { withoutSecondLoopback } from '../../support/machine/machine.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
@@ -29,8 +33,7 @@ import { eventually } from '../../support/time/eventually.ts';
 import { PATIENCE } from '../../support/time/patience.ts';
 
 const configOf = (redis: object, upstream = 'http://127.0.0.1:9'): object => ({
-  listen: '127.0.0.1:0',
-  admin: { listen: '127.0.0.1:0' },
+  ...ANY_PORTS,
   log: { access: 'off' },
   redis: { timeout: PATIENCE, keyPrefix: 'team', ...redis },
   upstreams: { app: { servers: [upstream] } },
@@ -38,20 +41,22 @@ const configOf = (redis: object, upstream = 'http://127.0.0.1:9'): object => ({
   limits: { l: { key: 'ip', rate: '100000/1h' } },
 });
 
-/** Runs an instance that is expected to exit by itself. */
-async function runRejected(redis: object): Promise<CommandResult> {
-  const dir = temporaryFolder('rejected');
-  const file = join(dir, 'sluice.yaml');
+/** Runs a process that must print one line and exit with code 2. Returns the reason in the line. */
+async function reasonOfExit(redis: object, { mayLog = false } = {}): Promise<string> {
+  const file = join(temporaryFolder('rejected'), 'sluice.yaml');
   writeFileSync(file, JSON.stringify(configOf(redis)));
-  return runSluice(['run', '--config', file]);
+  const { code, stdout, stderr } = await runSluice(['run', '--config', file]);
+  assert.equal(code, 2, stderr);
+  if (!mayLog) assert.equal(stdout, '');
+  return /^sluice: redis: (.*)\n$/.exec(stderr)?.[1] ?? assert.fail(stderr);
 }
 
-async function assertRejected(redis: object, message: string): Promise<void> {
-  assert.deepEqual(await runRejected(redis), {
-    code: 2,
-    stdout: '',
-    stderr: `sluice: redis: ${message}\n`,
-  });
+async function assertRejected(redis: object, reason: string | RegExp): Promise<void> {
+  const startAndStop = async (): Promise<void> => {
+    await using _gateway = await startInProcess(configOf(redis));
+  };
+  const message = typeof reason === 'string' ? `redis: ${reason}` : reason;
+  await assert.rejects(startAndStop, { code: 'SLUICE_STORE_REFUSED', message });
 }
 
 const USER = ['on', '>pw', '~team:*', '+@all'];
@@ -59,7 +64,7 @@ const as = (user: string, redis: Redis, database = ''): object => ({
   url: `redis://${user}@127.0.0.1:${redis.port}${database}`,
 });
 
-describe('Redis rejects the instance at start: one line, exit code 2', { concurrency: 3 }, () => {
+describe('Redis rejects the instance at start, with the reason', { concurrency: 3 }, () => {
   let redis: Redis;
   before(async () => {
     redis = await startRedis();
@@ -128,7 +133,7 @@ describe('Redis rejects the instance at start: one line, exit code 2', { concurr
       'wrong username or password (WRONGPASS): ' +
       'check username and password under redis, or in the URL; ' +
       `in a configuration file, write a variable as \${NAME}, not $NAME`;
-    await assertRejected(as('bob:wr0ng', redis), message);
+    assert.equal(await reasonOfExit(as('bob:wr0ng', redis)), message);
     await assertRejected({ url: redis.url, username: 'nobody', password: 'pw' }, message);
   });
 
@@ -163,12 +168,12 @@ describe('Redis is unreachable at start, and lacks a command', () => {
   it('logs the command when Redis returns, and keeps running', async () => {
     await using redis = await startRedis({ args: ['--rename-command', 'SETRANGE', ''] });
     await redis.kill9();
-    await using gateway = await startAsChildProcess({ config: configOf({ url: redis.url }) });
+    await using gateway = await startInProcess(configOf({ url: redis.url }));
     await redis.restart();
     await eventually('the command is logged', () =>
       gateway.stdout().includes('server does not support SETRANGE'),
     );
-    assert.equal(gateway.exit(), undefined);
+    assert.equal((await request({ port: gateway.adminPort, path: '/metrics' })).status, 200);
   });
 });
 
@@ -186,34 +191,26 @@ describe('a cluster rejects the instance', { concurrency: 2 }, () => {
     await cluster.onPrimaries('ACL', 'SETUSER', 'sluice', ...USER);
     const [, second] = cluster.nodes;
     await second?.cli('ACL', 'SETUSER', 'sluice', '-zrem');
-    await assertRejected(
-      { cluster: nodes, ...user },
+    assert.equal(
+      await reasonOfExit({ cluster: nodes, ...user }),
       `127.0.0.1:${second?.port}: missing permission for zrem (NOPERM): ` +
         `grant +zrem, see docs/guides/set-up-redis.md`,
     );
   });
 
   it('the password is wrong', async () => {
-    const { code, stderr } = await runRejected({
-      cluster: nodes,
-      username: 'sluice',
-      password: 'wr0ng',
-    });
-    assert.equal(code, 2, stderr);
-    assert.match(stderr, /^sluice: redis: wrong username or password \(WRONGPASS\).*\n$/);
+    const redis = { cluster: nodes, username: 'sluice', password: 'wr0ng' };
+    assert.match(
+      await reasonOfExit(redis, { mayLog: true }),
+      /^wrong username or password \(WRONGPASS\)/,
+    );
   });
 
   it('the user may not run CLUSTER SLOTS', async () => {
     await cluster.onPrimaries('ACL', 'SETUSER', 'blind', ...USER, '-cluster');
-    const { code, stderr } = await runRejected({
-      cluster: nodes,
-      username: 'blind',
-      password: 'pw',
-    });
-    assert.equal(code, 2, stderr);
-    assert.match(
-      stderr,
-      /^sluice: redis: missing permission for cluster\S* \(NOPERM\): grant \+cluster.*\n$/,
+    await assertRejected(
+      { cluster: nodes, username: 'blind', password: 'pw' },
+      /^redis: missing permission for cluster\S* \(NOPERM\): grant \+cluster.*$/,
     );
   });
 });
@@ -250,10 +247,7 @@ describe('a Redis in protected mode', { skip: withoutSecondLoopback }, () => {
   it('ends the start with the cause and the fix, and nothing else', async (t) => {
     if (!(await protect())) return t.skip('this Redis trusts all loopback addresses');
 
-    const { code, stdout, stderr } = await runRejected({ url });
-    assert.deepEqual([code, stdout], [2, '']);
-    assert.match(stderr, /^sluice: redis: .*\n$/);
-    assert.match(stderr, REASON);
+    assert.match(await reasonOfExit({ url }), REASON);
   });
 
   it('is logged by a running instance, which goes on', async (t) => {
@@ -282,8 +276,8 @@ it('a slot that moves is not a missing permission', async () => {
 
   // The first check runs on the old node, and deletes its key. The second is redirected.
   const config = configOf({ cluster: [from.url] });
-  await using _first = await startAsChildProcess({ config });
-  await using _second = await startAsChildProcess({ config });
+  await using _first = await startInProcess(config);
+  await using _second = await startInProcess(config);
 });
 
 describe('a primary behind sentinels rejects the instance', () => {
@@ -307,13 +301,11 @@ describe('a primary behind sentinels rejects the instance', () => {
   });
 
   it('the password is wrong', async () => {
-    const { code, stderr } = await runRejected({
-      sentinel: where(),
-      username: 'sluice',
-      password: 'wr0ng',
-    });
-    assert.equal(code, 2, stderr);
-    assert.match(stderr, /^sluice: redis: wrong username or password \(WRONGPASS\).*\n$/);
+    const redis = { sentinel: where(), username: 'sluice', password: 'wr0ng' };
+    assert.match(
+      await reasonOfExit(redis, { mayLog: true }),
+      /^wrong username or password \(WRONGPASS\)/,
+    );
   });
 });
 
@@ -325,8 +317,8 @@ describe('sentinels reject the instance', () => {
       nodes: sentinel.addresses.map(({ host, port }) => `${host}:${port}`),
     };
     const start = 'cannot get the primary from the sentinels:';
-    await assertRejected(
-      { sentinel: { ...where, username: 'x', password: 'y' } },
+    assert.equal(
+      await reasonOfExit({ sentinel: { ...where, username: 'x', password: 'y' } }),
       `${start} wrong username or password (WRONGPASS): ` +
         'check username and password under redis.sentinel; ' +
         `in a configuration file, write a variable as \${NAME}, not $NAME`,
@@ -345,9 +337,7 @@ describe('sentinels reject the instance', () => {
   it('they monitor another primary: starts, and logs a warning', async () => {
     await using sentinel = await startRedisSentinel({ replicas: 0 });
     const nodes = sentinel.addresses.map(({ host, port }) => `${host}:${port}`);
-    await using gateway = await startAsChildProcess({
-      config: configOf({ sentinel: { name: 'other', nodes } }),
-    });
+    await using gateway = await startInProcess(configOf({ sentinel: { name: 'other', nodes } }));
     await eventually('the message is logged', () =>
       gateway.stdout().includes('unknown primary: check redis.sentinel.name'),
     );
@@ -370,28 +360,22 @@ describe('Redis revokes access while the instance runs', { concurrency: 2 }, () 
       await using redis = await startRedis();
       await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
       await using upstream = await startUpstream();
-      await using gateway = await startAsChildProcess({
-        config: configOf(as('bob:pw', redis), upstream.url),
-      });
+      await using gateway = await startInProcess(configOf(as('bob:pw', redis), upstream.url));
       assert.equal((await request({ port: gateway.port })).status, 200);
       await redis.cli('ACL', 'SETUSER', 'bob', ...rules);
-      const lines = (): { msg: string; reason?: string }[] =>
-        gateway
-          .stdout()
-          .split('\n')
-          .filter((line) => line.startsWith('{') && line.includes('redis'))
-          .filter((line) => !line.includes('redis: first connection'))
-          .map((line) => JSON.parse(line) as { msg: string; reason?: string });
+      const lines = () =>
+        logLines(gateway)
+          .filter((line) => JSON.stringify(line).includes('redis'))
+          .filter(({ msg }) => msg !== 'redis: first connection');
       await eventually('the message is logged', async () => {
         await request({ port: gateway.port });
         return lines().length > 0;
       });
-      assert.equal(lines()[0]?.msg, 'redis: circuit breaker open, applying onFailure');
-      assert.match(lines()[0]?.reason ?? '', message);
-      assert.equal(gateway.exit(), undefined);
+      assert.equal(lines()[0]?.['msg'], 'redis: circuit breaker open, applying onFailure');
+      assert.match(String(lines()[0]?.['reason']), message);
       await redis.cli('ACL', 'SETUSER', 'bob', ...USER);
       await eventually('the circuit breaker closes', () => lines().length > 1);
-      assert.equal(lines()[1]?.msg, 'redis: circuit breaker closed');
+      assert.equal(lines()[1]?.['msg'], 'redis: circuit breaker closed');
     });
   }
 });
