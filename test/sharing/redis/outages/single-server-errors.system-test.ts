@@ -114,14 +114,16 @@ const FAILURES: readonly Failure[] = [
   },
 ];
 
-describe('Redis responds but cannot count', () => {
+describe('Redis responds but cannot count', { concurrency: 3 }, () => {
   for (const { name, args = [], setUp, reason } of FAILURES) {
     it(`${name}: logs one warning with the reason, and applies onFailure`, async () => {
       await using redis = await startRedis({ args });
       await setUp?.(redis);
       await using upstream = await startUpstream();
       const startedAt = Date.now();
-      await using gateway = await startInProcess(config(redis.url, upstream.url));
+      // The shutdown would wait 25 seconds for a full Redis to accept the counts.
+      const settings = { ...config(redis.url, upstream.url), shutdownTimeout: '3s' };
+      await using gateway = await startInProcess(settings);
       const fallbacks = /^sluice_fallback_decisions_total\{limit="l",policy="local"\}/;
       const statuses = await statusesUntil(
         gateway,
@@ -168,7 +170,7 @@ describe('Redis responds but cannot count', () => {
   });
 });
 
-describe('Redis fails and recovers', () => {
+describe('Redis fails and recovers', { concurrency: 3 }, () => {
   it('gives a client no new quota when Redis is full for a second time', async () => {
     await using redis = await startRedis();
     await using upstream = await startUpstream();
