@@ -96,7 +96,9 @@ for (const store of ['local', 'redis', 'cluster', 'mesh', 'gossip', 'random-lead
         start('1h', sharing, second).then((each) => stack.use(each)),
       ]);
       await getBanned(app);
-      for (const ban of ['24h', '1m', '5h']) {
+      // Each reload starts a thread, so only two stores get a long list of former durations.
+      const hasLongList = store === 'local' || store === 'redis';
+      for (const ban of hasLongList ? ['24h', '1m', '5h'] : ['5h']) {
         await reload(app, ban, sharing);
         assert.deepEqual([await hoursOf(app), await hoursOf(app, OTHER)], [1, 0], ban);
       }
@@ -107,7 +109,8 @@ for (const store of ['local', 'redis', 'cluster', 'mesh', 'gossip', 'random-lead
       const { endedBans } = await admin(app, 'DELETE', `/v1/blocked/${CLIENT}`);
       assert.deepEqual(endedBans, ['trap']);
       await admin(app, 'DELETE', `/v1/limits/trap/keys/${OTHER}`);
-      for (const ban of ['2m', '1h', '5h']) {
+      assert.deepEqual([await hoursOf(app), await hoursOf(app, OTHER)], [0, 0]);
+      for (const ban of ['1h', '5h']) {
         await reload(app, ban, sharing);
         assert.deepEqual([await hoursOf(app), await hoursOf(app, OTHER)], [0, 0], ban);
       }

@@ -7,7 +7,7 @@ import { connect, createServer as createTcpServer } from 'node:net';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
 import { EchoClient, startGrpcServer } from '../../support/clients/grpc.ts';
-import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import { MAIN_FILE, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
 import { eventually } from '../../support/time/eventually.ts';
@@ -103,7 +103,7 @@ it('calls reach all addresses of a name, also new ones, and none that is removed
     target: { servers: ['http://_http._tcp.orders.test'] },
   };
   await using gateway = await startAsChildProcess({
-    program: [...usingNameServer(t, `${NET}.53`), process.execPath, 'src/main.ts'],
+    program: [...usingNameServer(t, `${NET}.53`), process.execPath, MAIN_FILE],
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },

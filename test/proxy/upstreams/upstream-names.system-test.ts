@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { get } from 'node:http';
 import type { TestContext } from 'node:test';
 import { it } from 'node:test';
-import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
+import { MAIN_FILE, startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
 import { DnsServer, usingNameServer } from '../../support/stand-ins/dns-server.ts';
 import type { Handler } from '../../support/stand-ins/upstream.ts';
@@ -47,7 +47,7 @@ it('the addresses of a name that is gone get no new connections, until it return
     silent: { servers: [`http://silent.test:${port}`] },
   };
   await using gateway = await startAsChildProcess({
-    program: [...usingNameServer(t, `${NET}.53`), process.execPath, 'src/main.ts'],
+    program: [...usingNameServer(t, `${NET}.53`), process.execPath, MAIN_FILE],
     config: {
       listen: '127.0.0.1:0',
       admin: { listen: '127.0.0.1:0' },
