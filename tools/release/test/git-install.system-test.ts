@@ -51,7 +51,9 @@ const run = promisify(execFile);
 /** Commits the files of the checkout, with their uncommitted changes, to a new repository. */
 async function copyRepository(folder: string): Promise<void> {
   const list = ['ls-files', '-z', '--cached', '--others', '--exclude-standard'];
-  const files = (await run('git', list, { cwd: ROOT })).stdout.split('\0').slice(0, -1);
+  // More than half of the files are tests and pages, which each clone would copy again.
+  const { stdout } = await run('git', [...list, ':!test', ':!docs'], { cwd: ROOT });
+  const files = stdout.split('\0').slice(0, -1);
   for (const file of files.filter((file) => existsSync(join(ROOT, file)))) {
     cpSync(join(ROOT, file), join(folder, file));
   }
@@ -90,7 +92,8 @@ describe('the npm package from git', { concurrency: 2 }, () => {
   const dir = temporaryFolder('git-install');
   const url = `git+${pathToFileURL(join(dir, 'repository'))}`;
   const tools = join(dir, 'tools/node_modules');
-  const built = join(dir, 'built');
+  /** The unpacked archive. package.system-test.ts runs it. */
+  const built = join(dir, 'package');
 
   /** Runs a command line on Node.js 20, which cannot build Sluice, in a folder that it creates. */
   async function shell(npm: keyof typeof NPM_VERSIONS, cwd: string, line: string): Promise<void> {
@@ -124,41 +127,41 @@ describe('the npm package from git', { concurrency: 2 }, () => {
       copyRepository(join(dir, 'repository')),
       run('npm', ['run', 'package', '--', dir], { cwd: ROOT }),
     ]);
-    await shell('npm-11', built, `npm install ../${ARCHIVE}`);
+    await run('tar', ['-xzf', ARCHIVE], { cwd: dir });
   });
 
   it('has a command and a library that throttle, and the files of the built package', async () => {
     const project = join(dir, 'local');
     await shell('npm-10', project, `npm install --allow-git=all '${url}'`);
 
-    for (const folder of [project, built]) {
-      await assertCommandThrottles(join(folder, 'node_modules/.bin/sluice'));
-      await assertLibraryThrottles(folder);
-    }
+    await assertCommandThrottles(join(project, 'node_modules/.bin/sluice'));
+    await assertLibraryThrottles(project);
 
-    const installed = (folder: string) => join(folder, 'node_modules/sluice-gateway');
-    const filesIn = (folder: string) => globSync('**', { cwd: installed(folder) }).sort();
-    assert.deepEqual(filesIn(project), filesIn(built));
+    const installed = join(project, 'node_modules/sluice-gateway');
+    const filesIn = (folder: string) => globSync('**', { cwd: folder }).sort();
+    assert.deepEqual(filesIn(installed), filesIn(built));
     for (const file of ['dist/index.d.mts', 'dist/index.d.cts', 'dist/sbom.cdx.json']) {
-      const read = (folder: string) => readFileSync(join(installed(folder), file), 'utf8');
-      assert.equal(read(project), read(built), file);
+      const read = (folder: string) => readFileSync(join(folder, file), 'utf8');
+      assert.equal(read(installed), read(built), file);
     }
 
     const developmentTools = 'node_modules/{node,node-linux-*,node-bin-*,esbuild}';
     assert.deepEqual(globSync(developmentTools, { cwd: project }), []);
   });
 
-  it('refuses --global, and prints commands that work', async () => {
+  // Each step takes minutes on a busy machine, so each is a test with a timeout of its own.
+  describe('with --global', { concurrency: 1 }, () => {
     const project = join(dir, 'user');
-    const command = `npm install --global --allow-git=all '${url}'`;
-    const refusal = await shell('npm-11', project, command).then(
-      () => assert.fail('npm reported success'),
-      (error: { readonly stderr: string }) => error.stderr,
-    );
+    const advice = `npm pack --allow-git=all GIT_URL && npm install --global ./${ARCHIVE}`;
 
-    const advice = /npm pack .*GIT_URL && .*/.exec(refusal)?.[0];
-    assert.ok(advice, refusal);
-    await shell('npm-11', project, advice.replace('GIT_URL', `'${url}'`));
-    await assertCommandThrottles(join(project, 'global/bin/sluice'));
+    it('is refused with other commands', async () => {
+      const installing = shell('npm-11', project, `npm install --global --allow-git=all '${url}'`);
+      await assert.rejects(installing, ({ stderr }: { stderr: string }) => stderr.includes(advice));
+    });
+
+    it('is installed by those commands', async () => {
+      await shell('npm-11', project, advice.replace('GIT_URL', `'${url}'`));
+      await assertCommandThrottles(join(project, 'global/bin/sluice'));
+    });
   });
 });
