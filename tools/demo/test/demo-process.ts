@@ -14,6 +14,8 @@ import { eventually } from '../../../test/support/time/eventually.ts';
 const DEMO = fileURLToPath(new URL('../run.ts', import.meta.url));
 const WAIT = { within: 180_000, every: 50 } as const;
 export const PATH = process.env['PATH'] ?? '';
+/** Without a search path, the demo finds no server, and no program that could install one. */
+export const NO_SERVERS = '/nonexistent';
 
 export interface Demo {
   readonly child: ChildProcess;

@@ -14,6 +14,7 @@ import type { Demo } from './demo-process.ts';
 import {
   freePortFlags,
   isListening,
+  NO_SERVERS,
   PATH,
   startDemo,
   sumsOf,
@@ -123,6 +124,16 @@ describe('npm run demo', () => {
     assert.equal(await demo.ended, 0, demo.errors());
     assert.deepEqual([demo.errors(), readdirSync(demo.folder)], ['', []]);
     await untilAllStopped(demo);
+  });
+
+  it('holds the limit with random-leaders if no server is installed', async () => {
+    const demo = startDemo(await freePortFlags(), NO_SERVERS);
+    await untilPrinted(demo, /^Try it yourself$/m);
+    assert.doesNotMatch(demo.output(), /Redis crashes/);
+    assert.equal(Math.max(...sumsOf(demo.output(), 'search', 'random-leaders')), 100);
+
+    demo.child.kill('SIGTERM');
+    assert.equal(await demo.ended, 0, demo.errors());
   });
 
   it('runs without Redis if it is too old or forms no Cluster, and says so', async () => {

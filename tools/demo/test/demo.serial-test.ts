@@ -1,6 +1,6 @@
 /**
- * `npm run demo`, as a user runs it. `demo.long-test.ts` plays the crash of a shard. The tests need
- * an idle machine, because the demo prints no counts if its responses are late.
+ * `npm run demo`, as a user runs it. `demo.long-test.ts` plays the whole story. The tests need an
+ * idle machine, because the demo prints no counts if its responses are late.
  */
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
@@ -20,10 +20,13 @@ import { fullPace, slowerPace, steadyPace } from '../pace.ts';
 import { usualOrFreePort } from '../ports.ts';
 import { instanceConfig } from '../shop.ts';
 import { labelClients } from '../stack.ts';
-import { freePortFlags, startDemo, sumsOf, untilAllStopped, untilPrinted } from './demo-process.ts';
-
-/** Without a search path, the demo finds no server, and no program that could install one. */
-const NO_SERVERS = '/nonexistent';
+import {
+  freePortFlags,
+  NO_SERVERS,
+  startDemo,
+  untilAllStopped,
+  untilPrinted,
+} from './demo-process.ts';
 
 describe('npm run demo', () => {
   it('--check: all dashboard queries return data; exits with 0 and leaves nothing', async () => {
@@ -42,14 +45,13 @@ describe('npm run demo', () => {
 
   it('uses random-leaders without Redis, says what is missing, and ends on SIGTERM', async () => {
     const demo = startDemo(await freePortFlags(), NO_SERVERS);
-    await untilPrinted(demo, /^Try it yourself$/m);
+    await untilPrinted(demo, /^price-bot attacks$/m);
 
     assert.match(demo.output(), /^Redis +not installed .*random-leaders$/m);
     assert.match(demo.output(), /\binstall .*redis/);
     assert.match(demo.output(), /^etcd +not installed .*random-leaders$/m);
     assert.match(demo.output(), /^Prometheus +not installed /m);
-    assert.doesNotMatch(demo.output(), /Redis crashes/);
-    assert.equal(Math.max(...sumsOf(demo.output(), 'search', 'random-leaders')), 100);
+    assert.match(demo.output(), /^A normal day$.*Shoppers: ([1-9]\d*) of \1 /ms);
 
     demo.child.kill('SIGTERM');
     assert.equal(await demo.ended, 0, demo.errors());
