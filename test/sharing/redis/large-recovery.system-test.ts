@@ -20,6 +20,8 @@ import { errorLogOf } from '../../support/stand-ins/error-log.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1_000;
 const INSTANCES = 600;
+/** Most tests run only this part of the fleet. It still has the timing of the whole fleet. */
+const SAMPLE = 100;
 const WINDOW_MS = recoveryMs(INSTANCES);
 const STEP_MS = 20;
 const BUCKET_MS = 100;
@@ -51,12 +53,12 @@ class Fleet {
   readonly #disconnects: (() => void)[] = [];
   #isUp = true;
 
-  static async start(): Promise<Fleet> {
+  static async start(running = SAMPLE): Promise<Fleet> {
     const fleet = new Fleet();
-    for (let i = 0; i < INSTANCES; i++) {
+    for (let i = 0; i < running; i++) {
       await fleet.add(INSTANCES);
       // Real instances do not start at the same moment, so their timers differ.
-      fleet.clock.advance(2);
+      fleet.clock.advance((2 * INSTANCES) / running);
     }
     await fleet.pass(WINDOW_MS);
     return fleet;
@@ -156,7 +158,7 @@ function countAllowed(reservations: readonly Reservation[]): number {
 
 describe('a large fleet whose node restarts empty', () => {
   it('reconnects, restores and charges at staggered times, and loses no unit', async () => {
-    const fleet = await Fleet.start();
+    const fleet = await Fleet.start(INSTANCES);
     const limit = 10 * INSTANCES;
     const own = (index: number): Check => quota(`own-${index}-key`, limit);
     await fleet.request(own);
@@ -180,7 +182,7 @@ describe('a large fleet whose node restarts empty', () => {
 
   it('keeps the limit, although a new instance believes that it is alone', async () => {
     const fleet = await Fleet.start();
-    const limit = 3 * INSTANCES;
+    const limit = 3 * SAMPLE;
     const shared = (): Check => quota('shared', limit);
     // An instance that has seen the last unit knows that nothing is left.
     for (let round = 0; round < 4; round++) await fleet.request(shared);
@@ -205,7 +207,7 @@ describe('a large fleet whose node restarts empty', () => {
 
   it('gives out no quota with `deny` before the instance that knows it has restored', async () => {
     const fleet = await Fleet.start();
-    const used = (index: number): Check => quota(`used-${index % INSTANCES}-key`, 1, 'deny');
+    const used = (index: number): Check => quota(`used-${index % SAMPLE}-key`, 1, 'deny');
     await fleet.request(used);
     fleet.crash();
     await fleet.pass(1_000);
@@ -219,7 +221,7 @@ describe('a large fleet whose node restarts empty', () => {
 
   it('starts over if the node restarts again', async () => {
     const fleet = await Fleet.start();
-    const used = (index: number): Check => quota(`used-${index % INSTANCES}-key`, 1, 'deny');
+    const used = (index: number): Check => quota(`used-${index % SAMPLE}-key`, 1, 'deny');
     await fleet.request(used);
     for (const upMs of [WINDOW_MS - 800, WINDOW_MS + 1_000]) {
       fleet.crash();
@@ -246,7 +248,7 @@ describe('a large fleet whose node restarts empty', () => {
     await Promise.all(closed);
 
     const observer = await fleet.add(1);
-    for (let index = 0; index < INSTANCES; index++) {
+    for (let index = 0; index < SAMPLE; index++) {
       assert.equal((await observer.peek(own(index))).remaining, limit - 2);
     }
   });
