@@ -1,7 +1,7 @@
 /**
  * Plays each fault of `reload-faults.ts` once, in a seeded random order: valid and invalid files,
- * files that need a restart, double reloads and busy ports. The test runs with one process and with
- * two workers. With workers, it also kills, crashes and freezes them, before and during reloads.
+ * files that need a restart, double reloads and busy ports. It also kills, crashes and freezes the
+ * two workers, before and during reloads. The long test also plays an instance without workers.
  * After each fault, `reload-faults-checker.ts` checks the instance from outside:
  *
  * - Each worker serves a new visitor with the response and the certificate of the last valid file,
@@ -16,15 +16,12 @@
  * A failure prints the seed, the history and the end of the log. The test takes about 90 seconds,
  * and mostly waits for frozen workers to be replaced.
  */
-import { describe, it } from 'node:test';
+import { it } from 'node:test';
 import { chosenSeed } from '../../support/inputs/random-runs.ts';
-import { playFaults, WORKER_COUNTS } from './reload-faults.ts';
+import { playFaults } from './reload-faults.ts';
 
+const WORKERS = 2;
 const ROUNDS = 1;
 
-describe('an instance survives each fault of reloads and workers', { concurrency: true }, () => {
-  for (const workers of WORKER_COUNTS) {
-    it(`with workers: ${workers} and seed ${chosenSeed}`, () =>
-      playFaults(workers, chosenSeed, ROUNDS));
-  }
-});
+it(`an instance survives each fault of reloads and workers, with seed ${chosenSeed}`, () =>
+  playFaults(WORKERS, chosenSeed, ROUNDS));

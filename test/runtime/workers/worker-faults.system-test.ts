@@ -5,7 +5,7 @@ import { describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { request } from '../../support/clients/http.ts';
 import { createCertificates } from '../../support/inputs/certificates.ts';
-import type { Gateway } from '../../support/instances/gateway-process.ts';
+import type { ChildProcessOptions, Gateway } from '../../support/instances/gateway-process.ts';
 import {
   ANY_PORTS,
   FROM_SOURCES,
@@ -73,24 +73,28 @@ describe('a reload fails and changes nothing', () => {
     'all-workers-abort': /a worker was ended by SIGABRT while it applied the configuration/,
     'supervisor-fails': /a planted bug/,
   };
-  for (const [bug, expected] of Object.entries(BUGS)) {
-    it(`if the configuration triggers the bug ${bug}`, async () => {
-      const port = await freePort();
-      await using gateway = await startAsChildProcess({
-        config: site(port, 'old'),
-        ...WITH_PLANTED_BUGS,
-      });
+
+  it('if the configuration triggers a bug in a worker or in the supervisor', async () => {
+    const port = await freePort();
+    await using gateway = await startAsChildProcess({
+      config: site(port, 'old'),
+      ...WITH_PLANTED_BUGS,
+    });
+
+    for (const [bug, expected] of Object.entries(BUGS)) {
       const limits = { [bug]: { key: 'ip', rate: '100/1h' } };
       const routes = [{ respond: { body: 'new' }, limits: [bug] }];
+      const { length } = gateway.stdout();
+      const newLines = (): string => gateway.stdout().slice(length);
 
       write(gateway, site(port, 'new', { limits, routes }));
-      await eventually('the reload has failed', () => gateway.stdout().includes('reload failed'));
+      await eventually(`${bug} fails the reload`, () => newLines().includes('reload failed'));
 
-      assert.match(gateway.stdout(), expected);
+      assert.match(newLines(), expected);
       assert.doesNotMatch(gateway.stdout(), /"reloaded"/);
-      assert.deepEqual(await versionsOfWorkers(gateway), ['old', 'old']);
-    });
-  }
+      assert.deepEqual(await versionsOfWorkers(gateway), ['old', 'old'], bug);
+    }
+  });
 
   it('if a replacement cannot start with the configuration', async () => {
     const port = await freePort();
@@ -159,6 +163,15 @@ describe('a reload succeeds', () => {
 });
 
 describe('the watch over workers', { concurrency: true }, () => {
+  let lastStart: Promise<unknown> = Promise.resolve();
+
+  /** The waits of these tests overlap, but 15 processes that load together can miss a deadline. */
+  function startInTurn(options: ChildProcessOptions): Promise<Gateway> {
+    const started = lastStart.then(() => startAsChildProcess(options));
+    lastStart = started.catch(() => {});
+    return started;
+  }
+
   it('a frozen worker is replaced, returns its permits, and does not fail a reload', async () => {
     let isHolding = false;
     await using upstream = await startUpstream(({ url }, response) => {
@@ -176,7 +189,7 @@ describe('the watch over workers', { concurrency: true }, () => {
     ];
     const config = (version: string) =>
       site(port, version, { ...withPermit, routes: routesOf(version) });
-    await using gateway = await startAsChildProcess({ config: config('old') });
+    await using gateway = await startInTurn({ config: config('old') });
     const [frozen = 0, other = 0] = workersOf(gateway);
 
     {
@@ -200,7 +213,7 @@ describe('the watch over workers', { concurrency: true }, () => {
 
   it('an instance is not ready after it has given up all of its workers', async () => {
     const port = await freePort();
-    await using gateway = await startAsChildProcess({ config: site(port, 'old') });
+    await using gateway = await startInTurn({ config: site(port, 'old') });
     // Without the file, no replacement makes the instance ready before the test has looked.
     const database = copyDatabase(gateway);
     write(gateway, site(port, 'new', { geoip: database }));
@@ -217,7 +230,7 @@ describe('the watch over workers', { concurrency: true }, () => {
 
   it('a worker that hangs before it has loaded is replaced after 60 seconds', async () => {
     const config = site(await freePort(), 'old');
-    await using gateway = await startAsChildProcess({ config, ...WITH_FROZEN_REPLACEMENT });
+    await using gateway = await startInTurn({ config, ...WITH_FROZEN_REPLACEMENT });
     const frozen = await replaceOneWorker(gateway);
 
     const exit = await eventually(
@@ -232,7 +245,7 @@ describe('the watch over workers', { concurrency: true }, () => {
   for (const paused of ['the supervisor', 'all processes'] as const) {
     it(`a long pause of ${paused} kills neither a serving nor a starting worker`, async () => {
       const config = site(await freePort(), 'old');
-      await using gateway = await startAsChildProcess({ config, ...WITH_FROZEN_REPLACEMENT });
+      await using gateway = await startInTurn({ config, ...WITH_FROZEN_REPLACEMENT });
       const starting = await replaceOneWorker(gateway);
       const workers = workersOf(gateway);
       await eventually('the new worker has stopped itself', () =>
