@@ -12,7 +12,7 @@
  *
  * A new socket also refuses connections, between `bind` and `listen`. Another contender may then
  * decide to remove it, and do so at any later time. The socket therefore gets a new name once it
- * listens, and nobody removes that name while the process runs.
+ * listens, and no contender removes that name while the process runs.
  */
 import { once } from 'node:events';
 import { open, readdir, rename, rm } from 'node:fs/promises';
