@@ -1,6 +1,6 @@
 /** The parts of the rule against numbers such as `1.000` that only the admin API needs. */
 import { formatRate, parseRate } from '../base/vocabulary/rates.ts';
-import { ambiguityOf } from '../config/numbers.ts';
+import { ambiguityOf } from '../config/limits/numbers.ts';
 import type { OverrideRecord } from '../customers/records/record.ts';
 import { ProblemError } from '../http/problems/problem-error.ts';
 

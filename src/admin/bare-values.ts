@@ -6,16 +6,17 @@
  * logged in plain text. Bare values are also the notation of users, whose IDs can look like any API
  * key. A value is therefore refused only if its hash is known as an API key.
  */
+
+import { hasCounter, hasRecord, invalid } from '../accounts/record-checks.ts';
 import { HASHED } from '../base/text/key-format.ts';
 import { percentDecoded } from '../base/text/percent-decoding.ts';
 import { readCidr } from '../config/addresses/cidr.ts';
 import type { KeySource } from '../config/config.ts';
-import { formatSource, isCredential } from '../config/key-sources.ts';
+import { formatSource, isCredential } from '../config/keys/key-sources.ts';
 import { clientId } from '../customers/client-id.ts';
 import type { OverrideId } from '../customers/records/record.ts';
 import { isSecret } from '../request/keys/key.ts';
 import type { AdminDeps } from './admin-deps.ts';
-import { hasCounter, hasRecord, invalid } from './record-checks.ts';
 
 /** A bare value of a key, read as a value of a later alternative that is hashed. */
 interface SecretReading {

@@ -1,7 +1,7 @@
 /** The errors and warnings of a configuration, with their positions, and their text for users. */
 import assert from 'node:assert/strict';
-import type { SecretPart } from './secret-parts.ts';
-import { secretPartsOf, withoutParts } from './secret-parts.ts';
+import type { SecretPart } from './secrets/secret-parts.ts';
+import { secretPartsOf, withoutParts } from './secrets/secret-parts.ts';
 
 /** An error or a warning. */
 export interface ConfigError {

@@ -10,11 +10,10 @@ import type { Priority } from '../base/vocabulary/limit-options.ts';
 import type { Rate } from '../base/vocabulary/rates.ts';
 import { withCalendar } from '../base/vocabulary/rates.ts';
 import type { SharingName } from '../base/vocabulary/sharings.ts';
-import type { ConditionMap } from './conditions.ts';
+import type { Validity } from './certificates/pem-files.ts';
 import type { DataDefaults } from './data-defaults.ts';
-import type { ClientPattern, KeySource } from './key-sources.ts';
-import type { PrivateListener } from './listener-tokens.ts';
-import type { Validity } from './pem-files.ts';
+import type { ClientPattern, KeySource } from './keys/key-sources.ts';
+import type { ConditionMap } from './limits/conditions.ts';
 import type {
   FileShape,
   LimitShape,
@@ -25,11 +24,12 @@ import type {
   RouteShape,
   TlsShape,
 } from './schema/shapes.ts';
+import type { PrivateListener } from './secrets/listener-tokens.ts';
 import type { Amount } from './values/limit-types.ts';
 
 // The types of single values are declared next to their parsers, which the schema imports.
 export type { Address } from './addresses/address.ts';
-export type { ClaimSource, ClientPattern, KeySource } from './key-sources.ts';
+export type { ClaimSource, ClientPattern, KeySource } from './keys/key-sources.ts';
 export type { Amount } from './values/limit-types.ts';
 
 /** A complete configuration, with the defaults applied and the PEM files read. */

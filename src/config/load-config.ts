@@ -6,6 +6,7 @@
 import { dirname } from 'node:path';
 import { decodeUtf8, FileContentError, readBytesSync } from '../base/text/text-file.ts';
 import { buildConfig } from './build-config.ts';
+import { PemFiles, unreadableReason } from './certificates/pem-files.ts';
 import { checkSemantics } from './checks/check-config.ts';
 import type { Address, Config } from './config.ts';
 import { deepFreeze } from './config.ts';
@@ -15,15 +16,14 @@ import type { DataDefaults } from './data-defaults.ts';
 import { hasAddressFromEnv } from './data-defaults.ts';
 import type { ConfigExtension } from './extension.ts';
 import { loadExtensions } from './extension.ts';
-import type { PrivateListener } from './listener-tokens.ts';
-import { PemFiles, unreadableReason } from './pem-files.ts';
 import { readSettings } from './reading/config-reader.ts';
 import type { Env } from './reading/env-references.ts';
 import { objectSource } from './reading/object-source.ts';
 import type { SettingsSource } from './reading/settings-source.ts';
 import { yamlSource } from './reading/yaml-source.ts';
-import { RouteIndex } from './route-index.ts';
+import { RouteIndex } from './routes/route-index.ts';
 import { fileSettings } from './schema/file.ts';
+import type { PrivateListener } from './secrets/listener-tokens.ts';
 
 /**
  * A configuration and its warnings, or its errors, in the order of the file. `adminListen` is set

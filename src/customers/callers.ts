@@ -1,6 +1,6 @@
 /** Finds out who sends a request: a customer, an exempt client, or a client to turn away. */
 import type { Config, LimitConfig } from '../config/config.ts';
-import { formatPart } from '../config/key-sources.ts';
+import { formatPart } from '../config/keys/key-sources.ts';
 import { checkCredential, isAuthorization } from '../request/credential-sources.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';

@@ -3,8 +3,8 @@
 import type { Clock, Timer } from '../base/clock.ts';
 import type { Logger } from '../base/logger.ts';
 import type { ClaimSource, Config, KeySource } from '../config/config.ts';
-import { issuersOf } from '../config/issuers.ts';
-import { formatPart } from '../config/key-sources.ts';
+import { issuersOf } from '../config/keys/issuers.ts';
+import { formatPart } from '../config/keys/key-sources.ts';
 import type { Claims } from '../request/claims.ts';
 
 /** Some tokens may lack a claim, so the warning waits for this many requests, or for this time. */

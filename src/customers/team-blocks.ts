@@ -7,7 +7,7 @@
  * accept a key whose record has expired.
  */
 import type { Config, KeySource } from '../config/config.ts';
-import { identifiesClient } from '../config/key-sources.ts';
+import { identifiesClient } from '../config/keys/key-sources.ts';
 import type { ClientReader } from './client-id.ts';
 import { blockId, idPrefixOf, kindOfClient, readerLike } from './client-id.ts';
 import type { Records } from './records/records.ts';

@@ -5,7 +5,7 @@
  */
 import type { Logger } from '../base/logger.ts';
 import type { RedisConfig } from '../config/config.ts';
-import { addressOfRedis } from '../config/reloaded-credentials.ts';
+import { addressOfRedis } from '../config/reload/reloaded-credentials.ts';
 
 /** An open connection. It has no reference to its copy, which a hot reload may discard. */
 interface Connection {

@@ -8,7 +8,7 @@ import type { AddressFiles } from '../base/network/address-files.ts';
 import type { GeoIp } from '../base/network/geoip.ts';
 import type { KeySource, LimitConfig } from '../config/config.ts';
 import { countsMoney, hasTrustedProxies } from '../config/config.ts';
-import { KEY_SOURCES } from '../config/key-sources.ts';
+import { KEY_SOURCES } from '../config/keys/key-sources.ts';
 import { HTTP_ERRORS, noStoreFields, ownResponse } from '../http/problems/http-errors.ts';
 import { needsResponse, outlivesClient } from '../limiter/deciding/needs-response.ts';
 import type {

@@ -1,6 +1,6 @@
 /** Turns the routes of a configuration into the routes that a `Router` selects from. */
 import type { RouteConfig } from '../config/config.ts';
-import { copiesOf } from '../config/route-copies.ts';
+import { copiesOf } from '../config/routes/route-copies.ts';
 import type { CompiledLimits } from '../limiter/limiter.ts';
 import type { Route } from './router.ts';
 

@@ -19,7 +19,7 @@ import type { Ordered } from '../base/text/pattern-index.ts';
 import { earlier, FirstByMethod, PatternIndex } from '../base/text/pattern-index.ts';
 import { ANY_SEGMENT, loosePattern, splitPattern } from '../base/text/patterns.ts';
 import type { RouteCopy } from '../config/config.ts';
-import { isExactRedirect } from '../config/route-copies.ts';
+import { isExactRedirect } from '../config/routes/route-copies.ts';
 import { HTTP_ERRORS } from '../http/problems/http-errors.ts';
 import type { LimitSet } from '../limiter/limit-set.ts';
 import type { DotReadings, NormalPath } from '../request/normalize-path.ts';

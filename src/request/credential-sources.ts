@@ -2,7 +2,7 @@
 
 import { CREDENTIAL_NAMES } from '../base/vocabulary/credential-names.ts';
 import type { KeySource } from '../config/config.ts';
-import { isCredential } from '../config/key-sources.ts';
+import { isCredential } from '../config/keys/key-sources.ts';
 import { hasExtraWords, hiddenCredential } from './authorization.ts';
 import { AmbiguousField } from './limited-request.ts';
 

@@ -1,7 +1,7 @@
 /** Lists the kinds of data that a backup of an instance contains. */
-import type { BackupPart } from '../admin/backup/backup-part.ts';
-import { QuotasBackup } from '../admin/backup/quotas-backup.ts';
-import { RecordsBackup } from '../admin/backup/records-backup.ts';
+import type { BackupPart } from '../accounts/backup/backup-part.ts';
+import { QuotasBackup } from '../accounts/backup/quotas-backup.ts';
+import { RecordsBackup } from '../accounts/backup/records-backup.ts';
 import type { Clock } from '../base/clock.ts';
 import { yieldingPages } from '../base/pages.ts';
 import { keyOfCounter, limitOfCounter } from '../base/vocabulary/counter-name.ts';

@@ -11,12 +11,12 @@ import { mapInSteps } from '../base/clock.ts';
 import { SluiceError } from '../base/errors.ts';
 import type { Config } from '../config/config.ts';
 import { formatConfigError } from '../config/config-errors.ts';
-import { joinParts, partsOf } from '../config/config-parts.ts';
-import type { PrivateListener } from '../config/listener-tokens.ts';
-import { closedListenersOf } from '../config/listener-tokens.ts';
-import type { ReloadPlan } from '../config/plan-reload.ts';
-import { diffConfigs, planReload } from '../config/plan-reload.ts';
 import type { QuickResult } from '../config/quick-config.ts';
+import { joinParts, partsOf } from '../config/reload/config-parts.ts';
+import type { ReloadPlan } from '../config/reload/plan-reload.ts';
+import { diffConfigs, planReload } from '../config/reload/plan-reload.ts';
+import type { PrivateListener } from '../config/secrets/listener-tokens.ts';
+import { closedListenersOf } from '../config/secrets/listener-tokens.ts';
 import type { ConfigSource } from './config-source.ts';
 import { loadFromFile, loadFromFlags } from './config-source.ts';
 

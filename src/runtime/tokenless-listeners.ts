@@ -2,8 +2,8 @@
 import type { Logger } from '../base/logger.ts';
 import { isLoopback } from '../config/addresses/hosts.ts';
 import type { Address, Config } from '../config/config.ts';
-import type { PrivateListener } from '../config/listener-tokens.ts';
-import { closedListenersOf, hasToken } from '../config/listener-tokens.ts';
+import type { PrivateListener } from '../config/secrets/listener-tokens.ts';
+import { closedListenersOf, hasToken } from '../config/secrets/listener-tokens.ts';
 
 const ADVICE: Record<PrivateListener, { readonly effect: string; readonly hint: string }> = {
   admin: {

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import type { Config } from '../../src/config/config.ts';
 import { formatConfigError } from '../../src/config/config-errors.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
-import { diffConfigs, planReload } from '../../src/config/plan-reload.ts';
+import { diffConfigs, planReload } from '../../src/config/reload/plan-reload.ts';
 import { SMALL } from '../support/inputs/config-fixtures.ts';
 import { temporaryFolder } from '../support/machine/temporary-folder.ts';
 

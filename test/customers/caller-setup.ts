@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { KeySource } from '../../src/config/config.ts';
-import { readClient } from '../../src/config/key-sources.ts';
+import { readClient } from '../../src/config/keys/key-sources.ts';
 import type { Caller } from '../../src/customers/callers.ts';
 import { Callers } from '../../src/customers/callers.ts';
 import { parseClient } from '../../src/customers/client-id.ts';

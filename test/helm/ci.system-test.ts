@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { checkFile } from '../../src/cli/check.ts';
+import { checkFile } from '../../src/cli/check/check.ts';
 import type { Manifest, Rendered } from '../support/helm/chart.ts';
 import {
   at,

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { Redis } from 'ioredis';
 import { fileSettings } from '../../src/config/schema/file.ts';
-import type { Setting, Settings } from '../../src/config/setting.ts';
+import type { Setting, Settings } from '../../src/config/schema/setting.ts';
 import { readOptions } from '../../src/library/options.ts';
 import type { Logger, RedisClient } from '../../src/library/types/index.d.ts';
 import { readPage } from '../support/docs/markdown.ts';

@@ -9,7 +9,7 @@ import { after, before, describe, it } from 'node:test';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import type { Clock } from '../../src/base/clock.ts';
-import { validityOf } from '../../src/config/pem-files.ts';
+import { validityOf } from '../../src/config/certificates/pem-files.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../src/config/schema/tls.ts';
 import { AcceptPriority } from '../../src/overload/accept-priority.ts';

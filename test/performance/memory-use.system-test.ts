@@ -19,7 +19,7 @@ import { silentLogger } from '../../src/base/logger.ts';
 import { CidrSet } from '../../src/base/network/ip-address.ts';
 import { systemRandom } from '../../src/base/random.ts';
 import { VirtualClock } from '../../src/base/virtual-clock.ts';
-import { validityOf } from '../../src/config/pem-files.ts';
+import { validityOf } from '../../src/config/certificates/pem-files.ts';
 import { defaultsOf } from '../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../src/config/schema/tls.ts';
 import type { Customer } from '../../src/customers/records/record.ts';

@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { loadConfig } from '../../src/config/load-config.ts';
-import { copiesOf } from '../../src/config/route-copies.ts';
+import { copiesOf } from '../../src/config/routes/route-copies.ts';
 import type { Route } from '../../src/proxy/router.ts';
 import { Router } from '../../src/proxy/router.ts';
 import { targetPath } from '../../src/proxy/target-path.ts';

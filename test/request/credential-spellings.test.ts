@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { explainRequest } from '../../src/admin/explain.ts';
-import { readKeyPart } from '../../src/config/key-sources.ts';
+import { readKeyPart } from '../../src/config/keys/key-sources.ts';
 import { decideForProxy } from '../../src/extensions/forward-auth/forward-auth.ts';
 import type { Explanation } from '../../src/limiter/deciding/request-decision.ts';
 import type { LimitSet } from '../../src/limiter/limit-set.ts';

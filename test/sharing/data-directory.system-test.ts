@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeEach, describe, it } from 'node:test';
-import { blockCommand } from '../../src/cli/block.ts';
+import { blockCommand } from '../../src/cli/block/block.ts';
 import type { RunningApp } from '../support/instances/app.ts';
 import { logLines, startInProcess } from '../support/instances/app.ts';
 import { freePort } from '../support/machine/free-port.ts';

@@ -26,7 +26,7 @@ const EXCEPTIONS = [
     reason: 'It matches every line at the first attempt, so it never backtracks.',
   },
   {
-    file: 'cli/top-table.ts',
+    file: 'cli/top/top-table.ts',
     expression: /[^,= ]+:[^,= ]+(?==)/,
     reason: 'It reads the IDs and names of keys, in which long values are hashed or cut.',
   },

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { posix } from 'node:path';
 import { fileSettings } from '../../src/config/schema/file.ts';
-import type { Setting } from '../../src/config/setting.ts';
-import { isRequired } from '../../src/config/setting.ts';
+import type { Setting } from '../../src/config/schema/setting.ts';
+import { isRequired } from '../../src/config/schema/setting.ts';
 import { code } from './markdown.ts';
 import { SETTING_LINKS } from './setting-links.ts';
 import { settingType } from './setting-type.ts';

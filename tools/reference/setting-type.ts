@@ -1,5 +1,5 @@
 /** Names the type of a setting for readers, such as `integer 1–16`. */
-import type { Setting, ValueSetting } from '../../src/config/setting.ts';
+import type { Setting, ValueSetting } from '../../src/config/schema/setting.ts';
 import type { ValueType } from '../../src/config/values/value-types.ts';
 import { formatValue, nounOf } from '../../src/config/values/value-types.ts';
 import { code } from './markdown.ts';

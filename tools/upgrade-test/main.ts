@@ -19,7 +19,7 @@ import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { program } from 'commander';
-import type { SearchResult } from '../../src/admin/search/search-schema.ts';
+import type { SearchResult } from '../../src/accounts/search/search-schema.ts';
 import { request } from '../../test/support/clients/http.ts';
 import type { Gateway } from '../../test/support/instances/gateway-process.ts';
 import { FROM_SOURCES } from '../../test/support/instances/gateway-process.ts';

@@ -11,7 +11,7 @@ import { suggest } from '../../base/text/suggest.ts';
 import { formatRate } from '../../base/vocabulary/rates.ts';
 import type { Config } from '../../config/config.ts';
 import { customersOf, withAlternatives } from '../../config/config.ts';
-import { formatPart } from '../../config/key-sources.ts';
+import { formatPart } from '../../config/keys/key-sources.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { LimitExplanation as ExplainedLimit } from '../../limiter/deciding/request-decision.ts';

@@ -1,9 +1,9 @@
 /** Checks the entries `{ file: PATH }`, and the content of their files. */
 import type { AddressFileUse } from '../../base/network/address-files.ts';
 import { readAddressFile, whyUnusable } from '../../base/network/address-files.ts';
-import { isFileEntry } from '../file-entries.ts';
-import { formatPart } from '../key-sources.ts';
-import { unreadableReason } from '../pem-files.ts';
+import { isFileEntry } from '../addresses/file-entries.ts';
+import { unreadableReason } from '../certificates/pem-files.ts';
+import { formatPart } from '../keys/key-sources.ts';
 import { placedEntriesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';

@@ -4,10 +4,10 @@ import { canonicalIp } from '../../base/network/ip-address.ts';
 import { MAIN_TOKEN_NAME } from '../../base/vocabulary/admin-scopes.ts';
 import { canonicalHost, isLoopback, isWildcard } from '../addresses/hosts.ts';
 import { portOfUrl } from '../addresses/urls.ts';
-import { writtenRoutes } from '../alternative-routes.ts';
 import type { Address } from '../config.ts';
-import type { PrivateListener } from '../listener-tokens.ts';
-import { hasToken } from '../listener-tokens.ts';
+import { writtenRoutes } from '../routes/alternative-routes.ts';
+import type { PrivateListener } from '../secrets/listener-tokens.ts';
+import { hasToken } from '../secrets/listener-tokens.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';
 

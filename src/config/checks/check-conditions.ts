@@ -4,12 +4,12 @@
  */
 
 import { globCovers } from '../../base/text/patterns.ts';
-import { effectiveRoutes } from '../alternative-routes.ts';
-import type { ConditionEntry, ConditionMap } from '../conditions.ts';
-import { conditionMapsOf } from '../conditions.ts';
+import { FILE_ENTRY_HINT, isFileEntry, looksLikeFile } from '../addresses/file-entries.ts';
 import type { KeySource } from '../config.ts';
-import { FILE_ENTRY_HINT, isFileEntry, looksLikeFile } from '../file-entries.ts';
-import { formatPart, KEY_SOURCES, mayBeMissing } from '../key-sources.ts';
+import { formatPart, KEY_SOURCES, mayBeMissing } from '../keys/key-sources.ts';
+import type { ConditionEntry, ConditionMap } from '../limits/conditions.ts';
+import { conditionMapsOf } from '../limits/conditions.ts';
+import { effectiveRoutes } from '../routes/alternative-routes.ts';
 import type { LimitShape, RouteShape } from '../schema/shapes.ts';
 import { isSecretSource } from './check-key-settings.ts';
 import { patternMismatchOf } from './check-override-keys.ts';

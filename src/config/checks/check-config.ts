@@ -5,10 +5,10 @@
  */
 
 import { didYouMean } from '../../base/text/suggest.ts';
-import { writtenRoutes } from '../alternative-routes.ts';
+import { isFileEntry } from '../addresses/file-entries.ts';
 import type { KeySource } from '../config.ts';
-import { isFileEntry } from '../file-entries.ts';
-import { KEY_SOURCES } from '../key-sources.ts';
+import { KEY_SOURCES } from '../keys/key-sources.ts';
+import { writtenRoutes } from '../routes/alternative-routes.ts';
 import type { LimitShape } from '../schema/shapes.ts';
 import { checkAddressFiles } from './check-address-files.ts';
 import { checkAdmin } from './check-admin.ts';

@@ -7,8 +7,8 @@
 import { ALGORITHMS } from '../../algorithms/registry.ts';
 import { TOO_MANY_REQUESTS } from '../../base/network/statuses.ts';
 import { formatRate } from '../../base/vocabulary/rates.ts';
-import { writtenRoutes } from '../alternative-routes.ts';
-import { conditionMapsOf } from '../conditions.ts';
+import { conditionMapsOf } from '../limits/conditions.ts';
+import { writtenRoutes } from '../routes/alternative-routes.ts';
 import type { LimitShape } from '../schema/shapes.ts';
 import { checkMoney } from './check-money.ts';
 import type { ValidationContext } from './validation-context.ts';

@@ -1,12 +1,12 @@
 /** Checks the headers that routes fill with a placeholder such as `{customerTeam}`. */
 
 import { CREDENTIAL_NAMES } from '../../base/vocabulary/credential-names.ts';
-import { writtenRoutes } from '../alternative-routes.ts';
+import { withoutFiles } from '../addresses/file-entries.ts';
 import type { KeySource } from '../config.ts';
 import { customersOf } from '../config.ts';
-import { withoutFiles } from '../file-entries.ts';
-import type { Placeholder } from '../placeholders.ts';
-import { customerPlaceholdersIn } from '../placeholders.ts';
+import { writtenRoutes } from '../routes/alternative-routes.ts';
+import type { Placeholder } from '../routes/placeholders.ts';
+import { customerPlaceholdersIn } from '../routes/placeholders.ts';
 import type { RouteShape } from '../schema/shapes.ts';
 import { canonicalHeader } from './check-request-id.ts';
 import { CUSTOMERS_HINT, whyNobodyIsKnown } from './check-required-customers.ts';

@@ -1,8 +1,8 @@
 /** Checks that the fleet is not too large for its sharing strategies. */
 import { warningIfOutgrown } from '../../base/vocabulary/fleet-sizes.ts';
 import { formatAddress } from '../addresses/address.ts';
+import { parseHostList } from '../addresses/host-list.ts';
 import { sharingOf } from '../config.ts';
-import { parseHostList } from '../host-list.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { warner } from './validation-context.ts';
 

@@ -4,7 +4,7 @@ import { MAX_GEOIP_BYTES } from '../../base/network/geoip.ts';
 import type { GeoIpField } from '../../base/network/geoip-database.ts';
 import { GeoIpDatabase } from '../../base/network/geoip-database.ts';
 import { readBytesSync } from '../../base/text/text-file.ts';
-import { unreadableReason } from '../pem-files.ts';
+import { unreadableReason } from '../certificates/pem-files.ts';
 import { sourceUsesOf } from './source-uses.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';

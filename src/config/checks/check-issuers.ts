@@ -1,7 +1,7 @@
 /** Checks the issuers of tokens, and the claims that name an issuer. */
 import { isLoopback } from '../addresses/hosts.ts';
 import type { KeySource } from '../config.ts';
-import { separateIssuersOf } from '../issuers.ts';
+import { separateIssuersOf } from '../keys/issuers.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
 

@@ -1,9 +1,9 @@
 /** Checks the settings that refine the key of a limit: `showKey`, `ipv4Prefix` and `ipv6Prefix`. */
 import { readCidr } from '../addresses/cidr.ts';
 import type { KeySource } from '../config.ts';
-import { formatSource } from '../key-sources.ts';
+import { formatSource } from '../keys/key-sources.ts';
 import type { LimitShape } from '../schema/shapes.ts';
-import { hasNameOfCredential, isSentByClient } from '../secret-names.ts';
+import { hasNameOfCredential, isSentByClient } from '../secrets/secret-names.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
 

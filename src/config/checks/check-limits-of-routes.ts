@@ -5,9 +5,9 @@
 import type { Rate } from '../../base/vocabulary/rates.ts';
 import { formatRate } from '../../base/vocabulary/rates.ts';
 import { commonPlanOf, planOf } from '../config.ts';
-import { formatPart } from '../key-sources.ts';
-import type { Exception } from '../lower-limits.ts';
-import { allowsLess, countsOnlyFailures, ignoresCustomers } from '../lower-limits.ts';
+import { formatPart } from '../keys/key-sources.ts';
+import type { Exception } from '../limits/lower-limits.ts';
+import { allowsLess, countsOnlyFailures, ignoresCustomers } from '../limits/lower-limits.ts';
 import type { LimitShape, RouteShape } from '../schema/shapes.ts';
 import { hasCondition } from './check-conditions.ts';
 import type { ValidationContext } from './validation-context.ts';

@@ -4,9 +4,9 @@
  */
 
 import { formatRate } from '../../base/vocabulary/rates.ts';
-import { writtenRoutes } from '../alternative-routes.ts';
 import type { LlmPriceConfig } from '../config.ts';
 import { countsMoney } from '../config.ts';
+import { writtenRoutes } from '../routes/alternative-routes.ts';
 import type { LimitShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';

@@ -1,6 +1,10 @@
 /** Checks what is special about the alternative routes that `otherwise` defines. */
-import type { WrittenAlternative } from '../alternative-routes.ts';
-import { alternativesOf, withInheritedChanges, worksInForwardAuth } from '../alternative-routes.ts';
+import type { WrittenAlternative } from '../routes/alternative-routes.ts';
+import {
+  alternativesOf,
+  withInheritedChanges,
+  worksInForwardAuth,
+} from '../routes/alternative-routes.ts';
 import type { RouteShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';

@@ -1,7 +1,8 @@
 /** Checks that each `param:<name>` of a limit is a segment in the paths of its routes. */
-import { writtenRoutes } from '../alternative-routes.ts';
+
 import type { KeySource } from '../config.ts';
-import { formatPart } from '../key-sources.ts';
+import { formatPart } from '../keys/key-sources.ts';
+import { writtenRoutes } from '../routes/alternative-routes.ts';
 import type { RouteShape } from '../schema/shapes.ts';
 import type { SourceUse } from './source-uses.ts';
 import { sourceUsesOf } from './source-uses.ts';

@@ -1,5 +1,5 @@
 /** Checks that `requestIdHeader` names a header that Sluice may replace, log and send back. */
-import { hasNameOfCredential } from '../secret-names.ts';
+import { hasNameOfCredential } from '../secrets/secret-names.ts';
 import { isSetBySluice } from './check-route.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';

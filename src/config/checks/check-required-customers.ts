@@ -2,10 +2,10 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { CREDENTIAL_NAMES } from '../../base/vocabulary/credential-names.ts';
-import { alternativesOf } from '../alternative-routes.ts';
 import type { KeySource } from '../config.ts';
 import { customersOf, fairKeyOf } from '../config.ts';
-import { formatPart, identifiesClient } from '../key-sources.ts';
+import { formatPart, identifiesClient } from '../keys/key-sources.ts';
+import { alternativesOf } from '../routes/alternative-routes.ts';
 import type { LimitShape } from '../schema/shapes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';

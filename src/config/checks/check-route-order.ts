@@ -5,7 +5,7 @@
 
 import { ANY_SEGMENT } from '../../base/text/patterns.ts';
 import { routeName } from '../config.ts';
-import { isExactRedirect, matchesOf } from '../route-copies.ts';
+import { isExactRedirect, matchesOf } from '../routes/route-copies.ts';
 import type { FileShape, RouteShape } from '../schema/shapes.ts';
 import { checkRedirectLoops } from './check-redirect-loops.ts';
 import { hasTrailingSlash, warnOfTrailingSlash } from './check-trailing-slash.ts';

@@ -12,7 +12,7 @@ import { isLoopback, isWildcard } from '../addresses/hosts.ts';
 import { sharingOf } from '../config.ts';
 import { UNIQUE_PREFIX_HINT } from '../schema/peers.ts';
 import type { LimitShape, PeersShape, RedisShape } from '../schema/shapes.ts';
-import { secretPartsOf } from '../secret-parts.ts';
+import { secretPartsOf } from '../secrets/secret-parts.ts';
 import { checkTlsFiles, checkUser } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter, warner } from './validation-context.ts';

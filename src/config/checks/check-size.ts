@@ -4,7 +4,7 @@
  * heap of 256 MB has to hold two configurations and the records.
  */
 
-import { writtenRoutes } from '../alternative-routes.ts';
+import { writtenRoutes } from '../routes/alternative-routes.ts';
 import type { ValidationContext } from './validation-context.ts';
 import { reporter } from './validation-context.ts';
 

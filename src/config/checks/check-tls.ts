@@ -1,8 +1,8 @@
 /** Checks credentials and TLS settings for servers, and their files. */
 import { systemClock } from '../../base/clock.ts';
 import { socketPath } from '../addresses/address.ts';
+import { belongTogether, expiredOn, hostsOf, sitesOf } from '../certificates/pem-files.ts';
 import type { Address, KeySource } from '../config.ts';
-import { belongTogether, expiredOn, hostsOf, sitesOf } from '../pem-files.ts';
 import type { ListenerTlsShape, TlsShape } from '../schema/shapes.ts';
 import { checkIssuerNames } from './check-issuers.ts';
 import type { ValidationContext } from './validation-context.ts';

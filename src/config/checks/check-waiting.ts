@@ -5,9 +5,9 @@
  * first. With `follow`, a 429 from the upstream pauses the key.
  */
 
-import { alternativesOf, effectiveRoutes } from '../alternative-routes.ts';
 import { fairKeyOf } from '../config.ts';
-import { formatPart } from '../key-sources.ts';
+import { formatPart } from '../keys/key-sources.ts';
+import { alternativesOf, effectiveRoutes } from '../routes/alternative-routes.ts';
 import type { FileShape, LimitShape, RouteShape } from '../schema/shapes.ts';
 import { checkPresence } from './check-tls.ts';
 import type { ValidationContext } from './validation-context.ts';

@@ -5,9 +5,9 @@
  */
 import { FOREIGN_SYNTAX, PATH_LIST } from '../../base/text/patterns.ts';
 import type { KeySource } from '../config.ts';
-import { formatPart, isCredential } from '../key-sources.ts';
-import { readMethod } from '../methods.ts';
-import { strayTextErrorOf } from '../stray-text.ts';
+import { formatPart, isCredential } from '../keys/key-sources.ts';
+import { strayTextErrorOf } from '../mistakes/stray-text.ts';
+import { readMethod } from '../routes/methods.ts';
 
 /** Why no key can match a pattern, and how to fix it. */
 export interface PatternMismatch {

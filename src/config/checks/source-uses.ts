@@ -1,9 +1,9 @@
 /** Lists the places in which a limit reads requests, for checks that apply to all of them. */
 
-import type { ConditionEntry } from '../conditions.ts';
-import { conditionEntriesOf } from '../conditions.ts';
+import type { FileEntry } from '../addresses/file-entries.ts';
 import type { KeySource } from '../config.ts';
-import type { FileEntry } from '../file-entries.ts';
+import type { ConditionEntry } from '../limits/conditions.ts';
+import { conditionEntriesOf } from '../limits/conditions.ts';
 import type { Places } from '../reading/places.ts';
 import type { LimitShape } from '../schema/shapes.ts';
 

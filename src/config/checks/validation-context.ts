@@ -1,11 +1,12 @@
 /** What the checks in `check-*.ts` examine, and how they report their findings. */
+
+import type { PemFiles } from '../certificates/pem-files.ts';
 import type { ConfigErrorList } from '../config-errors.ts';
 import type { DataDefaults } from '../data-defaults.ts';
-import type { PrivateListener } from '../listener-tokens.ts';
-import type { PemFiles } from '../pem-files.ts';
 import type { Places } from '../reading/places.ts';
-import type { RouteIndex } from '../route-index.ts';
+import type { RouteIndex } from '../routes/route-index.ts';
 import type { FileShape } from '../schema/shapes.ts';
+import type { PrivateListener } from '../secrets/listener-tokens.ts';
 
 /** A configuration to check, whose settings are valid one by one. */
 export interface ValidationContext {

@@ -5,8 +5,8 @@
 import type { Node, Scalar, YAMLSeq } from 'yaml';
 import { isMap, isNode, isScalar, isSeq, YAMLMap } from 'yaml';
 import { suggest } from '../../base/text/suggest.ts';
+import { FILE_ENTRY_HINT, looksLikeFile } from '../addresses/file-entries.ts';
 import type { ConfigErrorList, ErrorDescription } from '../config-errors.ts';
-import { FILE_ENTRY_HINT, looksLikeFile } from '../file-entries.ts';
 import type {
   ListSetting,
   MapSetting,
@@ -15,8 +15,8 @@ import type {
   Settings,
   ValueSetting,
   ValuesOf,
-} from '../setting.ts';
-import { fieldOf, hasUniqueEntries, shortSettingOf } from '../setting.ts';
+} from '../schema/setting.ts';
+import { fieldOf, hasUniqueEntries, shortSettingOf } from '../schema/setting.ts';
 import { readName } from '../values/text-types.ts';
 import type { Given } from '../values/type-definition.ts';
 import { entriesIn, readValue } from '../values/value-types.ts';

@@ -4,7 +4,7 @@
  * the log, and the `read` tokens of other instances.
  */
 import { isNode } from 'yaml';
-import type { MapSetting, SectionSetting, Setting } from '../setting.ts';
+import type { MapSetting, SectionSetting, Setting } from '../schema/setting.ts';
 import { isSecretType } from '../values/value-types.ts';
 
 /** A reference as errors show it, which is without its default. */

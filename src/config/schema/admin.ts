@@ -2,7 +2,7 @@
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
 import { ADMIN_SCOPES } from '../../base/vocabulary/admin-scopes.ts';
-import { list, named, section, value, word } from '../setting.ts';
+import { list, named, section, value, word } from './setting.ts';
 
 /** The `admin` block. */
 export const adminSettings = section(

@@ -1,7 +1,7 @@
 /** The settings of a `cost`, which limits and routes share. */
 
-import type { Options } from '../setting.ts';
-import { decimal, integer, list, readAs, section, value, word } from '../setting.ts';
+import type { Options } from './setting.ts';
+import { decimal, integer, list, readAs, section, value, word } from './setting.ts';
 
 /** The output tokens that `reserve: max` and short windows assume without `maxOutput`. */
 export const DEFAULT_MAX_OUTPUT = 4096;

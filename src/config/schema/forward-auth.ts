@@ -1,7 +1,7 @@
 /** The settings of the listener for forward auth. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
-import { listOrOne, readAs, section, value } from '../setting.ts';
+import { listOrOne, readAs, section, value } from './setting.ts';
 
 /** The `forwardAuth` block. */
 export const forwardAuthSettings = section(

@@ -1,6 +1,6 @@
 /** The settings of the issuers whose JWTs Sluice verifies. */
 
-import { listOrOne, named, section, value } from '../setting.ts';
+import { listOrOne, named, section, value } from './setting.ts';
 
 const issuerSettings = {
   jwks: value(

@@ -1,6 +1,6 @@
 /** The settings of the log and the access log. */
 
-import { section, value, word } from '../setting.ts';
+import { section, value, word } from './setting.ts';
 
 /** The `log` block. */
 export const logSettings = section({ default: {}, reload: 'restart' }, 'Log and access log.', {

@@ -1,6 +1,6 @@
 /** The settings that bound the counters in memory. */
 
-import { integer, section } from '../setting.ts';
+import { integer, section } from './setting.ts';
 
 /** The `memory` block. */
 export const memorySettings = section({ default: {}, reload: 'restart' }, 'Memory limits.', {

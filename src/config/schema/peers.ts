@@ -1,7 +1,7 @@
 /** The settings of the connections between instances, and of their discovery. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
-import { duration, integer, list, listOrOne, readAs, section, value, word } from '../setting.ts';
+import { duration, integer, list, listOrOne, readAs, section, value, word } from './setting.ts';
 
 /** Explains why instances that register in Redis or etcd must not use a default key prefix. */
 export const UNIQUE_PREFIX_HINT =

@@ -1,6 +1,6 @@
 /** The settings of the service that answers the rate limit requests of Envoy. */
 
-import { flag, list, section, value, word } from '../setting.ts';
+import { flag, list, section, value, word } from './setting.ts';
 import { listenerTlsSettings, tlsSettings } from './tls.ts';
 
 /** The `rateLimitService` block. */

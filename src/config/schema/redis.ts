@@ -1,7 +1,7 @@
 /** The settings of the connection to Redis: a server, Sentinel or a cluster. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
-import { duration, flag, integer, list, section, value } from '../setting.ts';
+import { duration, flag, integer, list, section, value } from './setting.ts';
 import { tlsFiles } from './tls.ts';
 
 const sentinelSettings = section(

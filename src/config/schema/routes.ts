@@ -1,7 +1,8 @@
 /** The settings of a route: which requests it matches, where they go, and under which limits. */
 
 import { PRIORITIES } from '../../base/vocabulary/limit-options.ts';
-import type { Setting } from '../setting.ts';
+import { costSettings } from './cost.ts';
+import type { Setting } from './setting.ts';
 import {
   flag,
   integer,
@@ -13,8 +14,7 @@ import {
   size,
   value,
   word,
-} from '../setting.ts';
-import { costSettings } from './cost.ts';
+} from './setting.ts';
 
 const matchSettings = section(
   { default: {} },

@@ -1,6 +1,6 @@
 /** The settings that bound the connections and requests of clients. */
 
-import { duration, flag, integer, section, size } from '../setting.ts';
+import { duration, flag, integer, section, size } from './setting.ts';
 
 /** The `server` block. */
 export const serverSettings = section(

@@ -1,7 +1,7 @@
 /** The types of the configuration file and of its parts, after reading. */
 
-import type { ValueOf } from '../setting.ts';
 import type { fileSettings } from './file.ts';
+import type { ValueOf } from './setting.ts';
 
 /**
  * The file after reading: with defaults, durations in milliseconds, and parsed rates and addresses.

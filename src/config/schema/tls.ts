@@ -1,6 +1,6 @@
 /** The settings of TLS: for the listener, and for connections to servers such as Redis. */
 
-import { integer, list, section, value, word } from '../setting.ts';
+import { integer, list, section, value, word } from './setting.ts';
 
 /** The top-level `tls` block. */
 export const listenerTlsSettings = section(

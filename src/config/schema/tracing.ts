@@ -1,7 +1,7 @@
 /** The settings of the export of spans. */
 // biome-ignore-all lint/suspicious/noTemplateCurlyInString: ${NAME} is the file’s own notation
 
-import { decimal, duration, integer, record, section, value } from '../setting.ts';
+import { decimal, duration, integer, record, section, value } from './setting.ts';
 
 /** The `tracing` block. */
 export const tracingSettings = section(

@@ -8,7 +8,7 @@ import {
   readJwksUrl,
   readServer,
 } from '../addresses/server-urls.ts';
-import { readRedisUrlWithPassword } from '../secrets.ts';
+import { readRedisUrlWithPassword } from '../secrets/secrets.ts';
 import { matching, text } from './type-definition.ts';
 
 export const ADDRESS_TYPES = {

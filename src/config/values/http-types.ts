@@ -5,11 +5,11 @@ import { suggest } from '../../base/text/suggest.ts';
 import { withoutCredentials } from '../../base/text/without-credentials.ts';
 import { isAuthority } from '../addresses/read-address.ts';
 import { parseHttpUrl } from '../addresses/urls.ts';
-import { HEADER_NAME } from '../key-sources.ts';
-import { readMethod } from '../methods.ts';
+import { HEADER_NAME } from '../keys/key-sources.ts';
 import type { ParseResult } from '../parse-result.ts';
 import { invalid } from '../parse-result.ts';
-import { PLACEHOLDERS } from '../placeholders.ts';
+import { readMethod } from '../routes/methods.ts';
+import { PLACEHOLDERS } from '../routes/placeholders.ts';
 import type { Given, TypeDefinition } from './type-definition.ts';
 import { matching, text, written } from './type-definition.ts';
 

@@ -1,17 +1,17 @@
 /** The types that describe limits: rates, costs, keys and clients. */
 
 import { formatRate, RATE_HINT } from '../../base/vocabulary/rates.ts';
-import { readConditionField } from '../conditions.ts';
-import { PART_SEPARATOR, readWrittenKeyPart } from '../key-parts.ts';
-import type { KeySource } from '../key-sources.ts';
+import { PART_SEPARATOR, readWrittenKeyPart } from '../keys/key-parts.ts';
+import type { KeySource } from '../keys/key-sources.ts';
 import {
   formatPart,
   readBlockedClient,
   readClient,
   readSource,
   SOURCE_PATTERN,
-} from '../key-sources.ts';
-import { readRate } from '../numbers.ts';
+} from '../keys/key-sources.ts';
+import { readConditionField } from '../limits/conditions.ts';
+import { readRate } from '../limits/numbers.ts';
 import type { ParseResult } from '../parse-result.ts';
 import { invalid } from '../parse-result.ts';
 import type { Given, TypeDefinition } from './type-definition.ts';

@@ -1,5 +1,5 @@
 /** The types of passwords and tokens. `secrets.ts` has their rules. */
-import { readAdminToken, readPassword, readPeerSecret, readToken } from '../secrets.ts';
+import { readAdminToken, readPassword, readPeerSecret, readToken } from '../secrets/secrets.ts';
 import { text } from './type-definition.ts';
 
 export const SECRET_TYPES = {

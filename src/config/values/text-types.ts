@@ -1,9 +1,9 @@
 /** The types of words, names, paths of files and free text. */
 
 import { suggest } from '../../base/text/suggest.ts';
+import { readTimeZone } from '../limits/time-zones.ts';
 import type { ParseResult } from '../parse-result.ts';
 import { invalid } from '../parse-result.ts';
-import { readTimeZone } from '../time-zones.ts';
 import type { TypeDefinition } from './type-definition.ts';
 import { matching, REFERENCE_SCHEMA, text } from './type-definition.ts';
 

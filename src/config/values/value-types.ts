@@ -8,10 +8,10 @@
  */
 
 import { withoutCredentials } from '../../base/text/without-credentials.ts';
-import { AMBIGUOUS_HINT, AMBIGUOUS_NUMBER, ambiguityOf } from '../numbers.ts';
+import { AMBIGUOUS_HINT, AMBIGUOUS_NUMBER, ambiguityOf } from '../limits/numbers.ts';
 import type { ParseResult } from '../parse-result.ts';
 import { invalid } from '../parse-result.ts';
-import { withoutFinalLineBreaks } from '../secrets.ts';
+import { withoutFinalLineBreaks } from '../secrets/secrets.ts';
 import { ADDRESS_TYPES } from './address-types.ts';
 import { HTTP_TYPES } from './http-types.ts';
 import { LIMIT_TYPES } from './limit-types.ts';

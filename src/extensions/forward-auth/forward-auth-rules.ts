@@ -1,6 +1,6 @@
 /** Decides which proxies may use the listener for forward auth. */
 import type { Config } from '../../config/config.ts';
-import { forwardAuthTokens } from '../../config/listener-tokens.ts';
+import { forwardAuthTokens } from '../../config/secrets/listener-tokens.ts';
 import type { AccessRules } from '../../http/access-rules.ts';
 import { accessRules } from '../../http/access-rules.ts';
 

@@ -3,7 +3,7 @@
  * A replay skips the limit for such requests and says so, because a guess would be misleading.
  */
 import type { KeySource, LimitConfig } from '../../config/config.ts';
-import { formatSource } from '../../config/key-sources.ts';
+import { formatSource } from '../../config/keys/key-sources.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { LogEntry } from './logs/log-entry.ts';
 import { knowsHeader } from './logs/log-entry.ts';

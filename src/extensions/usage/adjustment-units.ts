@@ -1,7 +1,7 @@
 /** The values that an adjustment may have, for the admin API and for `sluice usage adjust`. */
 import { formatMoney, parseMoney } from '../../base/money.ts';
 import { plural } from '../../base/text/plural.ts';
-import { ambiguityOf } from '../../config/numbers.ts';
+import { ambiguityOf } from '../../config/limits/numbers.ts';
 import type { ParseResult } from '../../config/parse-result.ts';
 
 /** Thousands of such adjustments still add up to an exact number. */

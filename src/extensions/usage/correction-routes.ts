@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
+import { closed, outdatedRecords, requireRecords } from '../../accounts/record-api.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { problems } from '../../admin/openapi-problems.ts';
 import { orUnavailable } from '../../admin/problems.ts';
-import { closed, outdatedRecords, requireRecords } from '../../admin/record-api.ts';
 import { unknownLimit } from '../../admin/routes/limit-routes.ts';
 import { LimitName } from '../../admin/schemas.ts';
 import type { LimitConfig } from '../../config/config.ts';

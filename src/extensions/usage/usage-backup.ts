@@ -1,9 +1,9 @@
 /** Saves and restores usage, its adjustments and marks, and the labels of expired customers. */
-import type { BackupEntry, EntryOf } from '../../admin/backup/backup-entries.ts';
-import { entriesOf } from '../../admin/backup/backup-entries.ts';
-import type { BackupPart, Restore } from '../../admin/backup/backup-part.ts';
-import type { RestoreReport } from '../../admin/backup/restore-report.ts';
-import { TARGET_DIFFERS } from '../../admin/backup/restore-report.ts';
+import type { BackupEntry, EntryOf } from '../../accounts/backup/backup-entries.ts';
+import { entriesOf } from '../../accounts/backup/backup-entries.ts';
+import type { BackupPart, Restore } from '../../accounts/backup/backup-part.ts';
+import type { RestoreReport } from '../../accounts/backup/restore-report.ts';
+import { TARGET_DIFFERS } from '../../accounts/backup/restore-report.ts';
 import { sleep } from '../../base/clock.ts';
 import { pagesOf } from '../../base/pages.ts';
 import { parseTotal, storedLimitName } from '../../limiter/plans/usage-periods.ts';

@@ -1,13 +1,14 @@
 /** Finds the key under which a limit stores the usage of the client that an operator names. */
+
+import type { Candidate } from '../../accounts/search/candidates.ts';
+import { namedCandidate, valueCandidates } from '../../accounts/search/candidates.ts';
+import { keyOfClient } from '../../accounts/search/client-key.ts';
+import { isKnownTeam, labelOf } from '../../accounts/search/team-search.ts';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
-import type { Candidate } from '../../admin/search/candidates.ts';
-import { namedCandidate, valueCandidates } from '../../admin/search/candidates.ts';
-import { keyOfClient } from '../../admin/search/client-key.ts';
-import { isKnownTeam, labelOf } from '../../admin/search/team-search.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import type { LimitConfig } from '../../config/config.ts';
-import { formatPart } from '../../config/key-sources.ts';
+import { formatPart } from '../../config/keys/key-sources.ts';
 import { writtenId } from '../../customers/client-id.ts';
 import { comparableLabel, isSameLabel } from '../../customers/records/label-index.ts';
 import { RECORDS_PER_ITERATION } from '../../customers/records/record-replica.ts';

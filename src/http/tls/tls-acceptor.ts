@@ -5,8 +5,8 @@ import type { Socket } from 'node:net';
 import type { Server, TLSSocket } from 'node:tls';
 import { createServer } from 'node:tls';
 import type { Clock } from '../../base/clock.ts';
+import { sitesOf } from '../../config/certificates/pem-files.ts';
 import type { ListenerCertificate, ListenerTls } from '../../config/config.ts';
-import { sitesOf } from '../../config/pem-files.ts';
 import { ArrivalTimer } from '../connections/arrival-timer.ts';
 import type {
   ClientCertificate,

@@ -1,6 +1,6 @@
 /** Ranks the keys of limits by how well they identify the sender of a request. */
 import type { KeySource } from '../../config/config.ts';
-import { KEY_SOURCES } from '../../config/key-sources.ts';
+import { KEY_SOURCES } from '../../config/keys/key-sources.ts';
 import type { KeyReader } from '../../request/keys/key.ts';
 import type { KeyGranularity } from '../../sharing/strategy.ts';
 

@@ -1,9 +1,9 @@
 /** `match` and `except` of a limit select the requests to which it applies. */
 import assert from 'node:assert/strict';
 import { percentDecoded } from '../../base/text/percent-decoding.ts';
-import type { ConditionEntry } from '../../config/conditions.ts';
 import type { KeySource, LimitConfig } from '../../config/config.ts';
-import { isCredential } from '../../config/key-sources.ts';
+import { isCredential } from '../../config/keys/key-sources.ts';
+import type { ConditionEntry } from '../../config/limits/conditions.ts';
 import type { Caller } from '../../customers/callers.ts';
 import { ANONYMOUS } from '../../customers/callers.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';

@@ -1,6 +1,6 @@
 /** Lets all rules on a field or a claim share the texts that they compare. */
 import type { KeySource } from '../../config/config.ts';
-import { formatSource } from '../../config/key-sources.ts';
+import { formatSource } from '../../config/keys/key-sources.ts';
 import type { Identity, LimitedRequest } from '../../request/limited-request.ts';
 import type { ComparedText } from './path-texts.ts';
 

@@ -11,7 +11,7 @@ import { readCidr } from '../../config/addresses/cidr.ts';
 import type { ValidationContext } from '../../config/checks/validation-context.ts';
 import { reporter } from '../../config/checks/validation-context.ts';
 import type { ConfigExtension } from '../../config/extension.ts';
-import { forAllIssuers } from '../../config/issuers.ts';
+import { forAllIssuers } from '../../config/keys/issuers.ts';
 import type { LimitShape } from '../../config/schema/shapes.ts';
 import { networksAround } from '../../customers/client-id.ts';
 import { KeyReader } from '../../request/keys/key.ts';

@@ -4,7 +4,7 @@
  */
 
 import type { Priority } from '../../base/vocabulary/limit-options.ts';
-import { highestOf } from '../../config/priorities.ts';
+import { highestOf } from '../../config/limits/priorities.ts';
 import { needsOf } from '../../sharing/strategy.ts';
 import type { PlannedRate } from '../compiling/plan.ts';
 import type { Demand } from '../demands/demands.ts';

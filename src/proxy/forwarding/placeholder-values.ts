@@ -2,8 +2,8 @@
 
 import { fieldValue } from '../../base/network/flat-fields.ts';
 import type { HeaderChanges } from '../../config/config.ts';
-import type { Placeholder } from '../../config/placeholders.ts';
-import { PLACEHOLDERS } from '../../config/placeholders.ts';
+import type { Placeholder } from '../../config/routes/placeholders.ts';
+import { PLACEHOLDERS } from '../../config/routes/placeholders.ts';
 import { encodedId, encodedPlan, encodedTeam } from '../../customers/customer-values.ts';
 import type { Downstream } from '../downstream.ts';
 

@@ -4,9 +4,9 @@ import { isOutOfFiles } from '../../base/errors.ts';
 import { FileWatcher } from '../../base/file-watcher.ts';
 import type { ErrorLog, Logger } from '../../base/logger.ts';
 import { readTextFile } from '../../base/text/text-file.ts';
+import { unreadableReason } from '../../config/certificates/pem-files.ts';
 import { withHint } from '../../config/config-errors.ts';
-import { unreadableReason } from '../../config/pem-files.ts';
-import { readSecretText } from '../../config/secrets.ts';
+import { readSecretText } from '../../config/secrets/secrets.ts';
 
 /** The longest passwords are the access tokens of cloud providers, which have a few kilobytes. */
 const MAX_BYTES = 64 * 1024;

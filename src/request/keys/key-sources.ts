@@ -3,7 +3,7 @@
 import { countedAddress } from '../../base/network/counted-address.ts';
 import { KNOWN_METHODS } from '../../base/network/http.ts';
 import type { ClaimSource, KeySource } from '../../config/config.ts';
-import { isCredential } from '../../config/key-sources.ts';
+import { isCredential } from '../../config/keys/key-sources.ts';
 import { canonicalAuthorization } from '../authorization.ts';
 import type { Claims } from '../claims.ts';
 import { checkCredential, isAuthorization } from '../credential-sources.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { checkFile } from '../../../src/cli/check.ts';
+import { checkFile } from '../../../src/cli/check/check.ts';
 import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 
 function hosts(count: number): readonly string[] {

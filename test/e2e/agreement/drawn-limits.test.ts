@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { fileSettings } from '../../../src/config/schema/file.ts';
-import type { Setting } from '../../../src/config/setting.ts';
+import type { Setting } from '../../../src/config/schema/setting.ts';
 import { NOT_DRAWN } from './drawn-limits.ts';
 import { drawnSettings } from './scenarios.ts';
 

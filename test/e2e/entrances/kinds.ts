@@ -1,11 +1,11 @@
 /** The table of `same-strings.test.ts`: each kind of value, with its entrances and its strings. */
-import type { EntryResult } from '../../../src/admin/import-entries.ts';
+import type { EntryResult } from '../../../src/accounts/import/import-entries.ts';
 import { formatRate } from '../../../src/base/vocabulary/rates.ts';
-import { listenerAt } from '../../../src/cli/admin-listener.ts';
-import { blockReader, targetOf } from '../../../src/cli/block-target.ts';
-import { ratesIn } from '../../../src/cli/quota.ts';
+import { blockReader, targetOf } from '../../../src/cli/block/block-target.ts';
+import { listenerAt } from '../../../src/cli/client/admin-listener.ts';
+import { ratesIn } from '../../../src/cli/quota/quota.ts';
 import type { Config } from '../../../src/config/config.ts';
-import { formatPart } from '../../../src/config/key-sources.ts';
+import { formatPart } from '../../../src/config/keys/key-sources.ts';
 import { blockId, clientId, exactUserAgent } from '../../../src/customers/client-id.ts';
 import { readUnits } from '../../../src/extensions/usage/adjustment-units.ts';
 import type { LimitOptions } from '../../../src/library/types/index.d.ts';
@@ -221,7 +221,7 @@ const NEW_KEYS: Kind = {
       return result?.error === undefined ? { meaning: key } : { refusal: result.error };
     },
   },
-  // A key can be registered only once, so `test/admin/new-keys.test.ts` has the good ones.
+  // A key can be registered only once, so `test/accounts/customers/new-keys.test.ts` has the good ones.
   good: [],
   bad: [...MISSING_KEYS, [API_KEY, /its source|is an ID/], [`X-API-Key:${SECRET}`, /its source/]],
 };

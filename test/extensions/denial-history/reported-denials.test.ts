@@ -1,7 +1,7 @@
 /** Which denials of real requests `POST /v1/search` reports for a customer. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { SearchMatch, SearchResult } from '../../../src/admin/search/search-schema.ts';
+import type { SearchMatch, SearchResult } from '../../../src/accounts/search/search-schema.ts';
 import { request } from '../../support/clients/http.ts';
 import { RawClient } from '../../support/clients/raw-http.ts';
 import { metric } from '../../support/instances/metrics.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { explainRequest } from '../../../src/admin/explain.ts';
-import { conditionMapsOf } from '../../../src/config/conditions.ts';
+import { conditionMapsOf } from '../../../src/config/limits/conditions.ts';
 import { decideForProxy } from '../../../src/extensions/forward-auth/forward-auth.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { Router } from '../../../src/proxy/router.ts';

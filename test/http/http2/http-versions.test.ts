@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { RequestEvent } from '../../../src/base/vocabulary/telemetry.ts';
-import { readKeyPart } from '../../../src/config/key-sources.ts';
+import { readKeyPart } from '../../../src/config/keys/key-sources.ts';
 import { UNLIMITED } from '../../../src/limiter/deciding/request-decision.ts';
 import { rawRequest } from '../../support/clients/raw-http.ts';
 import { FRAMES, headers, RawHttp2Client } from '../../support/clients/raw-http2.ts';

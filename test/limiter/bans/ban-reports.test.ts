@@ -1,8 +1,8 @@
 /** What operators see of bans: in the log, the metrics and the admin API. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import type { Top } from '../../../src/cli/top-table.ts';
-import { topLines } from '../../../src/cli/top-table.ts';
+import type { Top } from '../../../src/cli/top/top-table.ts';
+import { topLines } from '../../../src/cli/top/top-table.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
 import { logLines, startInProcess } from '../../support/instances/app.ts';

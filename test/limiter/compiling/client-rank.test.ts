@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { readKeyPart } from '../../../src/config/key-sources.ts';
+import { readKeyPart } from '../../../src/config/keys/key-sources.ts';
 import { compileGranularity } from '../../../src/limiter/compiling/client-rank.ts';
 import { KeyReader } from '../../../src/request/keys/key.ts';
 

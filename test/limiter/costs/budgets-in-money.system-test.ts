@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
-import { topLines } from '../../../src/cli/top-table.ts';
+import { topLines } from '../../../src/cli/top/top-table.ts';
 import type { Reply } from '../../support/clients/http.ts';
 import { request } from '../../support/clients/http.ts';
 import type { RunningApp } from '../../support/instances/app.ts';

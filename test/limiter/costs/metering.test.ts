@@ -1,8 +1,8 @@
 /** What requests are charged whose cost is known only after the response. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { conditionMapsOf } from '../../../src/config/conditions.ts';
 import type { LimitConfig } from '../../../src/config/config.ts';
+import { conditionMapsOf } from '../../../src/config/limits/conditions.ts';
 import type { Meter, RequestDecision } from '../../../src/limiter/deciding/request-decision.ts';
 import type { Bench } from '../../support/instances/limiter.ts';
 import { bench, facts, field, limit, post } from '../../support/instances/limiter.ts';

@@ -5,7 +5,7 @@ import { AddressFiles } from '../../../src/base/network/address-files.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import { validateConfig } from '../../../src/config/load-config.ts';
-import { copiesOf } from '../../../src/config/route-copies.ts';
+import { copiesOf } from '../../../src/config/routes/route-copies.ts';
 import { ANONYMOUS, refusedCaller } from '../../../src/customers/callers.ts';
 import { createLimiter } from '../../../src/library/index.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';

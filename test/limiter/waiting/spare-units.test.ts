@@ -6,7 +6,7 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { VirtualClock } from '../../../src/base/virtual-clock.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import { loadConfig } from '../../../src/config/load-config.ts';
-import { copiesOf } from '../../../src/config/route-copies.ts';
+import { copiesOf } from '../../../src/config/routes/route-copies.ts';
 import { createLimiter } from '../../../src/limiter/limiter.ts';
 import { LocalStrategy } from '../../../src/sharing/local/local-strategy.ts';
 import { facts } from '../../support/instances/limiter.ts';

@@ -1,7 +1,7 @@
 /** The TLS settings of a gateway that a test creates without a configuration file. */
 import { readFileSync } from 'node:fs';
+import { hostsOf, validityOf } from '../../../src/config/certificates/pem-files.ts';
 import type { ListenerTls } from '../../../src/config/config.ts';
-import { hostsOf, validityOf } from '../../../src/config/pem-files.ts';
 import { defaultsOf } from '../../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../../src/config/schema/tls.ts';
 import type { KeyPair } from './certificates.ts';

@@ -6,8 +6,8 @@
 import assert from 'node:assert/strict';
 import type { ValidateFunction } from 'ajv/dist/2020.js';
 import { Ajv2020 } from 'ajv/dist/2020.js';
+import { RecordRoom } from '../../../src/accounts/writes/record-room.ts';
 import { adminRules } from '../../../src/admin/access.ts';
-import { RecordRoom } from '../../../src/admin/record-room.ts';
 import type { LimitSummary } from '../../../src/admin/schemas.ts';
 import { systemClock } from '../../../src/base/clock.ts';
 import { ErrorLog, silentLogger } from '../../../src/base/logger.ts';

@@ -1,6 +1,6 @@
 /** The phrases with which the page and `sluice quota` describe a client that a search has found. */
 
-/** @typedef {import('../../../admin/search/search-schema.ts').SearchMatch} Match */
+/** @typedef {import('../../../accounts/search/search-schema.ts').SearchMatch} Match */
 
 const MATCHED_BY = {
   label: 'label',

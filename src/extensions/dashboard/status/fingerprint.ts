@@ -10,8 +10,8 @@ import { basename } from 'node:path';
 import type { Clock } from '../../../base/clock.ts';
 import { mapInSteps } from '../../../base/clock.ts';
 import { pagesOf } from '../../../base/pages.ts';
-import type { ConditionMap } from '../../../config/conditions.ts';
 import type { Config, KeySource, LimitConfig, RouteConfig } from '../../../config/config.ts';
+import type { ConditionMap } from '../../../config/limits/conditions.ts';
 
 /** The fingerprint is also the value of a gauge, which is exact for at most 13 digits. */
 const FINGERPRINT_DIGITS = 8;

@@ -1,5 +1,5 @@
 /** Lets the search of the admin API find the keys that the dashboard and `sluice top` list. */
-import type { TopKeySearch } from '../../../admin/search/client-search.ts';
+import type { TopKeySearch } from '../../../accounts/search/client-search.ts';
 import type { DashboardDeps } from '../dashboard-deps.ts';
 import { topKeysShownAs } from '../routes/top-routes.ts';
 import type { FleetView } from '../snapshot/fleet-view.ts';

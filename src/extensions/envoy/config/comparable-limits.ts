@@ -1,5 +1,5 @@
 /** Lists the limits of the service as plain data, so that instances can compare a hash of them. */
-import { hasNameOfCredential } from '../../../config/secret-names.ts';
+import { hasNameOfCredential } from '../../../config/secrets/secret-names.ts';
 import type { DescriptorConfig, DomainConfig } from './limit-tree.ts';
 
 /** Yields each domain and each descriptor, without the values that seem to be credentials. */

@@ -4,7 +4,7 @@ import type { Clock } from '../../../base/clock.ts';
 import { FileWatcher, MAX_WATCHED_BYTES } from '../../../base/file-watcher.ts';
 import type { ErrorLog, Logger } from '../../../base/logger.ts';
 import { formatSize } from '../../../base/units.ts';
-import { parseHostList } from '../../../config/host-list.ts';
+import { parseHostList } from '../../../config/addresses/host-list.ts';
 import type { Discovery } from './discovery.ts';
 
 /** The settings and dependencies of {@link FileDiscovery}. */

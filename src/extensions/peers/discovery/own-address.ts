@@ -7,9 +7,9 @@ import { withDeadline } from '../../../base/clock.ts';
 import { MAX_WATCHED_BYTES } from '../../../base/file-watcher.ts';
 import { machineAddresses } from '../../../base/network/interfaces.ts';
 import { readBytes } from '../../../base/text/text-file.ts';
+import { parseHostList } from '../../../config/addresses/host-list.ts';
 import { isLoopback } from '../../../config/addresses/hosts.ts';
 import type { Address, PeersConfig } from '../../../config/config.ts';
-import { parseHostList } from '../../../config/host-list.ts';
 import { parseHostPort } from '../transport/peer-address.ts';
 import { preferredHost } from './machine-addresses.ts';
 

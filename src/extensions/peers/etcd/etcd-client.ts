@@ -13,7 +13,7 @@ import { reasonOf, StoreError } from '../../../base/errors.ts';
 import { Agent as PlainAgent, request } from '../../../base/network/http.ts';
 import { StoreLookups } from '../../../base/network/store-lookups.ts';
 import { mayBeRejectedCertificate } from '../../../base/vocabulary/store-errors.ts';
-import { expiredOn } from '../../../config/pem-files.ts';
+import { expiredOn } from '../../../config/certificates/pem-files.ts';
 
 /** Endpoints, credentials and TLS settings. */
 export interface EtcdAccess {

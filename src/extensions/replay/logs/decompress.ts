@@ -9,7 +9,7 @@
 import { pipeline } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import { SluiceError } from '../../../base/errors.ts';
-import { unreadableReason } from '../../../config/pem-files.ts';
+import { unreadableReason } from '../../../config/certificates/pem-files.ts';
 
 /** The first bytes of every gzip file (RFC 1952, section 2.3.1), in hexadecimal. */
 const GZIP_MAGIC = /^1f8b/;

@@ -4,7 +4,7 @@ import { createReadStream, fstatSync, statSync } from 'node:fs';
 import { pipeline } from 'node:stream';
 import { DecodeStream } from 'encoding-sniffer';
 import { codeOf, SluiceError } from '../../../base/errors.ts';
-import { unreadableReason } from '../../../config/pem-files.ts';
+import { unreadableReason } from '../../../config/certificates/pem-files.ts';
 import { decompress } from './decompress.ts';
 import { LineSplitter } from './line-splitter.ts';
 

@@ -1,7 +1,7 @@
 /** Scrapers from thousands of addresses, on real instances and in a real browser. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { ShownCrowd } from '../../../../src/cli/crowd-table.ts';
+import type { ShownCrowd } from '../../../../src/cli/top/crowd-table.ts';
 import { accessibilityErrors } from '../../../support/clients/axe.ts';
 import { openPage, startBrowser, textOf } from '../../../support/clients/browser.ts';
 import { startInProcess } from '../../../support/instances/app.ts';

@@ -4,8 +4,8 @@ import type { TestContext } from 'node:test';
 import { describe, test } from 'node:test';
 import type { ServiceError } from '@grpc/grpc-js';
 import { Client, credentials, Metadata, status } from '@grpc/grpc-js';
+import { hostsOf, validityOf } from '../../../../src/config/certificates/pem-files.ts';
 import type { ListenerTls } from '../../../../src/config/config.ts';
-import { hostsOf, validityOf } from '../../../../src/config/pem-files.ts';
 import { defaultsOf } from '../../../../src/config/reading/config-reader.ts';
 import { listenerTlsSettings } from '../../../../src/config/schema/tls.ts';
 import type {

@@ -279,7 +279,7 @@ export function stateItems({ counters, bannedMs }, mode) {
 
 /**
  * Lists what a search has found out about a quota.
- * @param {import('../../../../admin/search/search-schema.ts').ClientQuota} quota
+ * @param {import('../../../../accounts/search/search-schema.ts').ClientQuota} quota
  * @param {string} mode
  */
 export function quotaItems(quota, mode) {

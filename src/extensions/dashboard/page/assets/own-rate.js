@@ -6,7 +6,7 @@ import { expiryAfter } from './server-clock.js';
 
 /** @typedef {import('../../../../admin/schemas.ts').LimitSummary} Limit */
 /** @typedef {import('../../../../customers/records/record.ts').OverrideRecord} Override */
-/** @typedef {import('../../../../admin/search/search-schema.ts').ClientQuota} Quota */
+/** @typedef {import('../../../../accounts/search/search-schema.ts').ClientQuota} Quota */
 /** @typedef {import('./changes.js').Outcome} Outcome */
 
 /** Separates rates. A comma without a space can be part of a number. */

@@ -1,0 +1,238 @@
+/** `sluice usage list` and `sluice usage acknowledge`, through a running instance. */
+import { text as textOf } from 'node:stream/consumers';
+import { parse } from 'csv-parse/sync';
+import { formatMoney } from '../../base/money.ts';
+import { printable, printableJson } from '../../base/text/printable.ts';
+import { formatTable } from '../../base/text/table.ts';
+import type { AcknowledgmentResult } from '../../extensions/usage/correction-routes.ts';
+import type { GapFields, UsageListBody, UsageRow } from '../../extensions/usage/usage-schema.ts';
+import { callAdmin, streamAdmin } from '../client/admin-client.ts';
+import type { AdminListener } from '../client/admin-listener.ts';
+import { parseAdminFlag } from '../client/admin-listener.ts';
+import { withoutNotes } from '../client/client-argument.ts';
+import { print, printError, usageError } from '../program.ts';
+
+/** The flags that all subcommands of `sluice usage` have. */
+export interface UsageFlags {
+  readonly admin?: string;
+  readonly limit: string;
+  readonly period?: string;
+}
+
+/** The flags of `sluice usage acknowledge`. */
+export interface AcknowledgeFlags extends UsageFlags {
+  readonly currency?: string;
+}
+
+/** The flags of `sluice usage list`. */
+export interface ListFlags extends AcknowledgeFlags {
+  readonly by?: string;
+  readonly csv?: boolean;
+  readonly json?: boolean;
+}
+
+/** A list that has arrived completely. */
+interface Export {
+  readonly output: string;
+  /** The marks of the list and of its rows. */
+  readonly gaps: readonly GapFields[];
+  readonly formerLimits: readonly string[];
+}
+
+/** Just after the end of a period, an instance waits for the last units of a large fleet. */
+export const USAGE_TIMEOUT_MS = 120_000;
+
+/** How to write a period. */
+export const PERIOD_HINT = 'use current, last, or a day in the period, such as 2026-10-31';
+
+/**
+ * Prints the usage of a period, or nothing if the list breaks off. Returns the exit code, which is
+ * 1 if the request fails or the list is marked as incomplete.
+ * @throws SluiceError SLUICE_USAGE if a flag is wrong
+ */
+export async function listUsageCommand(
+  client: string | undefined,
+  flags: ListFlags,
+): Promise<number> {
+  const admin = checkedAdminOf(flags);
+  if (client?.trim() === '') throw usageError('the client is empty (leave it out to list all)');
+
+  let list: Export;
+  try {
+    const key = client === undefined ? undefined : await findKey(admin, flags.limit, client);
+    const text = await download(admin, flags, key);
+    list = flags.csv ? csvExport(text) : jsonExport(text, flags);
+  } catch (error) {
+    printError(error);
+    return 1;
+  }
+
+  await print(list.output);
+  if (list.formerLimits.length > 0) {
+    const names = list.formerLimits.join(', ');
+    printError(`warning: former limits also have usage in this period (list them, too: ${names})`);
+  }
+
+  const span = spanOf(list.gaps);
+  if (span === undefined) return 0;
+  printError(
+    `the period is incomplete: usage may be missing ${span} (add what is missing with ` +
+      'sluice usage adjust, and then run sluice usage acknowledge for this limit and period)',
+  );
+  return 1;
+}
+
+/**
+ * Ends the marks of a period. Returns the exit code, which is 1 if the request fails or a mark
+ * stays.
+ * @throws SluiceError SLUICE_USAGE if a flag is wrong
+ */
+export async function acknowledgeUsageCommand(flags: AcknowledgeFlags): Promise<number> {
+  const admin = checkedAdminOf(flags);
+  const { limit, period, currency } = flags;
+
+  let result: AcknowledgmentResult;
+  try {
+    const body = { period, currency };
+    const options = { method: 'POST', body, field: 'open', timeoutMs: USAGE_TIMEOUT_MS } as const;
+    const response = await callAdmin(admin, `${usagePath(limit)}/acknowledgments`, options);
+    result = response as AcknowledgmentResult;
+  } catch (error) {
+    printError(error);
+    return 1;
+  }
+
+  const ended = spanOf([result.acknowledged]);
+  const open = spanOf([result.open]);
+  if (ended !== undefined) await print(`acknowledged that usage may be missing ${ended}\n`);
+  if (open === undefined) {
+    if (ended === undefined) await print('this period has no mark to acknowledge\n');
+    return 0;
+  }
+  printError(
+    `the period stays marked ${open}, because a process may still deliver its usage, or a ` +
+      'restore has not finished (the mark ends when they do; otherwise, repeat this command an ' +
+      'hour after the last crash)',
+  );
+  return 1;
+}
+
+/**
+ * Checks the flags that all subcommands have, and returns the listener that they name.
+ * @throws SluiceError SLUICE_USAGE if a flag is wrong
+ */
+export function checkedAdminOf({ admin, limit, period }: UsageFlags): AdminListener {
+  if (limit === '') throw usageError('--limit is empty (use the name of a limit)');
+  if (period !== undefined && !isPeriod(period)) throw usageError(`--period: ${PERIOD_HINT}`);
+  return parseAdminFlag(admin);
+}
+
+/** Returns whether a text has the form of a period. The instance checks that its date exists. */
+export function isPeriod(text: string): boolean {
+  return /^(current|last|\d{4}-\d{2}-\d{2})$/.test(text);
+}
+
+/** Returns the path of a limit's usage in the admin API. */
+export function usagePath(limit: string): string {
+  return `/v1/limits/${encodeURIComponent(limit)}/usage`;
+}
+
+/** Returns a time in UTC without its milliseconds, and only the date if it is midnight. */
+export function shortTime(time: string): string {
+  return time.replace(/\.\d+Z$/, 'Z').replace('T00:00:00Z', '');
+}
+
+/** The client may be an API key, so it is sent only in a body. */
+async function findKey(admin: AdminListener, limit: string, client: string): Promise<string> {
+  const options = { method: 'POST', body: { client: withoutNotes(client) }, field: 'key' } as const;
+  const response = await callAdmin(admin, `${usagePath(limit)}/search`, options);
+  return (response as { readonly key: string }).key;
+}
+
+async function download(
+  admin: AdminListener,
+  { limit, period, by, currency, csv }: ListFlags,
+  key: string | undefined,
+): Promise<string> {
+  const query = new URLSearchParams({ format: csv ? 'csv' : 'json' });
+  for (const [name, value] of Object.entries({ period, by, currency, key })) {
+    if (value !== undefined) query.set(name, value);
+  }
+  return textOf(streamAdmin(admin, `${usagePath(limit)}?${query}`, USAGE_TIMEOUT_MS));
+}
+
+/** A proxy can hide that a response was aborted, but what has arrived is then not valid. */
+function invalidList(): Error {
+  return new Error('the response is not a complete usage list (check --admin, and try again)');
+}
+
+function csvExport(text: string): Export {
+  if (!text.startsWith('key,label,units,')) throw invalidList();
+
+  const gaps: GapFields[] = [];
+  let formerLimits: string[] = [];
+  const noteRow = (row: Record<string, string>): null => {
+    const { incompleteSince, incompleteUntil = '', formerLimits: names } = row;
+    if (incompleteSince) gaps.push({ incompleteSince, incompleteUntil });
+    if (names) formerLimits = names.split(' ');
+    return null;
+  };
+  try {
+    parse<Record<string, string>>(text, { columns: true, on_record: noteRow });
+  } catch {
+    throw invalidList();
+  }
+  return { output: text, gaps, formerLimits };
+}
+
+function jsonExport(text: string, flags: ListFlags): Export {
+  let list: UsageListBody;
+  try {
+    list = JSON.parse(text) as UsageListBody;
+  } catch {
+    throw invalidList();
+  }
+  if (!Array.isArray(list?.usage)) throw invalidList();
+
+  const output = flags.json ? `${printableJson(list)}\n` : tableOf(list.usage);
+  return { output, gaps: [list, ...list.usage], formerLimits: list.formerLimits ?? [] };
+}
+
+/** Returns a table with the largest usage first, and without the columns that no row needs. */
+function tableOf(rows: readonly UsageRow[]): string {
+  if (rows.length === 0) return 'no usage in this period\n';
+
+  const amount = ({ currency }: UsageRow, units: number | undefined): string => {
+    if (units === undefined) return '';
+    return currency === undefined ? String(units) : formatMoney(units);
+  };
+  const cells: Record<string, (row: UsageRow) => string> = {
+    KEY: (row) => row.key,
+    LABEL: (row) => row.label,
+    MODEL: (row) => row.model ?? '',
+    UNITS: (row) => amount(row, row.units),
+    ADJUSTED: (row) => amount(row, row.adjustedUnits || undefined),
+    ESTIMATED: (row) => amount(row, row.estimatedUnits || undefined),
+    QUOTA: (row) => amount(row, row.quota),
+    FROM: (row) => shortTime(row.from),
+    TO: (row) => shortTime(row.to),
+    INCOMPLETE: (row) => (row.incompleteSince === undefined ? '' : 'yes'),
+  };
+  const columns = Object.entries(cells).filter(([, cellOf]) => rows.some((row) => cellOf(row)));
+  const sorted = rows.toSorted((a, b) => b.units - a.units || (a.key < b.key ? -1 : 1));
+  return formatTable(
+    columns.map(([heading]) => heading),
+    sorted.map((row) => columns.map(([, cellOf]) => cellOf(row))),
+  );
+}
+
+/** Returns `from … to …` for the time that covers all marks, or `undefined` without a mark. */
+function spanOf(gaps: readonly GapFields[]): string | undefined {
+  const from = gaps.flatMap((gap) => gap.incompleteSince ?? []).sort()[0];
+  const to = gaps
+    .flatMap((gap) => gap.incompleteUntil ?? [])
+    .sort()
+    .at(-1);
+  if (from === undefined || to === undefined) return undefined;
+  return printable(`from ${shortTime(from)} to ${shortTime(to)}`);
+}
