@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import type { AdminDeps } from '../admin/admin-deps.ts';
+import { invalid } from '../admin/problems.ts';
 import { TIME_HINT } from '../admin/schema-errors.ts';
 import { withDeadline } from '../base/clock.ts';
 import { countedAddress } from '../base/network/counted-address.ts';
@@ -10,8 +11,9 @@ import { untranslated } from '../base/network/translated-address.ts';
 import { HASHED } from '../base/text/key-format.ts';
 import { plural } from '../base/text/plural.ts';
 import { formatRate, MAX_RATES, TOO_MANY_RATES } from '../base/vocabulary/rates.ts';
-import type { ClientPattern, Config, KeySource, LimitConfig } from '../config/config.ts';
+import type { Config, LimitConfig } from '../config/config.ts';
 import { countsMoney, planNamesOf } from '../config/config.ts';
+import type { ClientPattern, KeySource } from '../config/keys/key-sources.ts';
 import {
   formatPart,
   formatSource,
@@ -32,6 +34,7 @@ import {
   readBlockOrId,
   readClientOrId,
 } from '../customers/client-id.ts';
+import { hasRecord } from '../customers/known-clients.ts';
 import type {
   ClientRecordId,
   ClientRecordKind,
@@ -40,8 +43,6 @@ import type {
   RecordId,
   RecordValue,
 } from '../customers/records/record.ts';
-import type { Records } from '../customers/records/records.ts';
-import { ProblemError } from '../http/problems/problem-error.ts';
 import { missingKeyErrorOf } from './customers/new-keys.ts';
 
 /** How long a change waits for counters. It may be urgent precisely because a store is slow. */
@@ -56,11 +57,6 @@ const PREFIX_LENGTH = /\/\d+$/;
 const UNCLEAR_ESCAPE = /%(?!20|25)[0-9a-f]{2}/i;
 /** The schema allows any number of decimals, and the size of a record does not count them. */
 const MAX_EXPIRES_LENGTH = 64;
-
-/** Creates the error for a request that is invalid. */
-export function invalid(detail: string, hint?: string): ProblemError {
-  return new ProblemError({ status: 400, detail, hint });
-}
 
 /** The kinds of records whose client an operator writes as in `block`. */
 export type WrittenKind = Exclude<ClientRecordKind, 'team' | 'rotation'>;
@@ -152,7 +148,7 @@ export function checkAccents(
   if (team === undefined) return;
 
   const exists = (name: string): boolean =>
-    records.teamNamed(name) !== undefined || records.hasTeamKeys(name);
+    records.teams.named(name) !== undefined || records.teams.hasKeys(name);
   const form = ['NFC', 'NFD'].find((each) => {
     const other = team.normalize(each);
     return other !== team && (imported?.has(other) || exists(other));
@@ -196,12 +192,6 @@ function checkNewClient(kind: WrittenKind, client: ClientPattern, deps: AdminDep
 /** @throws ProblemError 400 if there is an error */
 export function refuse(error: ListingError | undefined): void {
   if (error !== undefined) throw invalid(error.message, error.hint);
-}
-
-/** Returns whether the client with this ID is a customer, is blocked or is exempt. */
-export function hasRecord(id: string, records: Records): boolean {
-  const kinds = ['customer', 'block', 'exemption'] as const;
-  return kinds.some((kind) => records.ofClient(kind, id) !== undefined);
 }
 
 /**

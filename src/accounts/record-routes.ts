@@ -9,16 +9,16 @@ import { Type } from 'typebox';
 import type { AdminDeps } from '../admin/admin-deps.ts';
 import type { AdminApp } from '../admin/admin-server.ts';
 import { withStoredRatesCanonical } from '../admin/ambiguous-counts.ts';
-import { refuseKnownKey } from '../admin/bare-values.ts';
 import { hasScope, requireScope } from '../admin/guard.ts';
 import { problems } from '../admin/openapi-problems.ts';
-import { orUnavailable } from '../admin/problems.ts';
+import { invalid, orUnavailable } from '../admin/problems.ts';
 import { unknownLimit } from '../admin/routes/limit-routes.ts';
 import { schemaProblemOf } from '../admin/schema-errors.ts';
 import { Expires, Override } from '../admin/schemas.ts';
 import type { AdminScope } from '../base/vocabulary/admin-scopes.ts';
 import { withoutFinalLineBreaks } from '../config/secrets/secrets.ts';
 import { blockId, clientId, networksAround, shownId, writtenId } from '../customers/client-id.ts';
+import { labelOf } from '../customers/known-clients.ts';
 import type {
   Listing,
   OverrideId,
@@ -47,6 +47,7 @@ import type { ImportChecks } from './import/json-import.ts';
 import { checkImport, IMPORT_SIZE } from './import/json-import.ts';
 import type { CompletedOverride } from './overrides/override-burst.ts';
 import { withKeptBurst } from './overrides/override-burst.ts';
+import { refuseKnownKey } from './overrides/override-keys.ts';
 import { addOverrideList } from './overrides/override-list.ts';
 import { checkNotDenied, overrideWarnings } from './overrides/override-warnings.ts';
 import {
@@ -65,10 +66,10 @@ import {
   Text,
 } from './record-api.ts';
 import type { WrittenKind } from './record-checks.ts';
-import { checkOverride, idOfClient, invalid, refuseHashOfWholeKey } from './record-checks.ts';
+import { checkOverride, idOfClient, refuseHashOfWholeKey } from './record-checks.ts';
 import { RotationState } from './rotation/rotation-schema.ts';
 import type { TopKeySearch } from './search/client-search.ts';
-import { labelOf, teamsWithLabel } from './search/team-search.ts';
+import { teamsWithLabel } from './search/team-search.ts';
 import { requireScopeToLeaveTeam } from './writes/blocked-teams.ts';
 import { confirmChanges, entityTagOf, storeChange, storeChanges } from './writes/record-changes.ts';
 
@@ -407,9 +408,9 @@ function warningsOfTeamBlock(request: FastifyRequest, id: RecordId, deps: AdminD
   if (id.kind !== 'block' || !id.client.startsWith(TEAM_TAG) || records.awaitsFirstSync) return [];
 
   const key = id.client.slice(TEAM_TAG.length);
-  if (records.plansOfTeam(key).length > 0) return [];
+  if (records.teams.plansOf(key).length > 0) return [];
 
-  const name = hasScope(request, readers('customers')) ? records.nameOfTeam(key) : undefined;
+  const name = hasScope(request, readers('customers')) ? records.teams.nameOf(key) : undefined;
   const teams = name === undefined ? [] : teamsWithLabel(name, records);
   const labeled = teams.find(({ client }) => client !== id.client);
   const hint = labeled

@@ -7,16 +7,16 @@
  * key. A value is therefore refused only if its hash is known as an API key.
  */
 
-import { hasCounter, hasRecord, invalid } from '../accounts/record-checks.ts';
 import { HASHED } from '../base/text/key-format.ts';
 import { percentDecoded } from '../base/text/percent-decoding.ts';
 import { readCidr } from '../config/addresses/cidr.ts';
-import type { KeySource } from '../config/config.ts';
+import type { KeySource } from '../config/keys/key-sources.ts';
 import { formatSource, isCredential } from '../config/keys/key-sources.ts';
 import { clientId } from '../customers/client-id.ts';
-import type { OverrideId } from '../customers/records/record.ts';
+import { hasRecord } from '../customers/known-clients.ts';
 import { isSecret } from '../request/keys/key.ts';
 import type { AdminDeps } from './admin-deps.ts';
+import { invalid } from './problems.ts';
 
 /** A bare value of a key, read as a value of a later alternative that is hashed. */
 interface SecretReading {
@@ -68,22 +68,12 @@ export function refuseRecordedKey(limit: string, key: string, deps: AdminDeps): 
   if (mistake !== undefined) throw needsSource(mistake);
 }
 
-/**
- * Checks the key of a new override. An existing override can always be changed.
- *
- * @throws ProblemError 400 if a bare value has a record or a counter as an API key
- */
-export async function refuseKnownKey(id: OverrideId, key: string, deps: AdminDeps): Promise<void> {
-  if (deps.records.read(id) !== undefined) return;
-  refuseRecordedKey(id.limit, key, deps);
-
-  const readings = secretReadingsOf(id.limit, key, deps);
-  const isCounted = await Promise.all(readings.map((each) => hasCounter(id.limit, each.key, deps)));
-  const mistake = readings.find((_, i) => isCounted[i]);
-  if (mistake !== undefined) throw needsSource(mistake);
-}
-
-function secretReadingsOf(limit: string, key: string, { config }: AdminDeps): SecretReading[] {
+/** Returns the readings of the bare values in a key as values of secret sources. */
+export function secretReadingsOf(
+  limit: string,
+  key: string,
+  { config }: AdminDeps,
+): SecretReading[] {
   const parts = config().limits.get(limit)?.key ?? [];
   const texts = parts.length === 1 ? [key] : key.split(',');
   return parts.flatMap((sources, i) => {
@@ -99,7 +89,7 @@ function secretReadingsOf(limit: string, key: string, { config }: AdminDeps): Se
 }
 
 /** The error does not repeat the value. */
-function needsSource({ first, secret }: SecretReading): Error {
+export function needsSource({ first, secret }: SecretReading): Error {
   const plain = formatSource(first);
   const hashed = formatSource(secret);
   return invalid(

@@ -396,7 +396,7 @@ export class Callers {
     const { records } = this.#deps;
     for (const id of this.#customer(request, identity)) {
       const record = records.ofClient('customer', id);
-      if (record !== undefined) return { id, record: records.withTeamPlan(record) };
+      if (record !== undefined) return { id, record: records.teams.withInheritedPlan(record) };
     }
     return undefined;
   }
@@ -440,7 +440,7 @@ export function customerWith(
 
   const client = clientWith(key, limit);
   const customer = client === undefined ? undefined : records.ofClient('customer', client);
-  return customer && records.withTeamPlan(customer);
+  return customer && records.teams.withInheritedPlan(customer);
 }
 
 /** Returns the ID of the client that the key of a limit stands for. */

@@ -40,7 +40,7 @@ export function customerFinder(
       for (const customerId of clientsByLimit.get(limit)?.(key) ?? []) {
         const customer = records.ofClient('customer', customerId);
         if (customer === undefined || callers?.isRevoked(customerId)) continue;
-        return customerFields(customerId, records.withTeamPlan(customer));
+        return customerFields(customerId, records.teams.withInheritedPlan(customer));
       }
     }
     return undefined;

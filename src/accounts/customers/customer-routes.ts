@@ -3,18 +3,22 @@
  * record, and change some of its fields. Their results depend on the existing records, so they
  * respond with a 503 until the instance has loaded them.
  */
+
 import assert from 'node:assert/strict';
 import type { Static, TSchema } from 'typebox';
 import { Type } from 'typebox';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { problems } from '../../admin/openapi-problems.ts';
+import { invalid } from '../../admin/problems.ts';
 import { canonicalIp } from '../../base/network/ip-address.ts';
 import { HASHED } from '../../base/text/key-format.ts';
-import type { Config, KeySource } from '../../config/config.ts';
+import type { Config } from '../../config/config.ts';
+import type { KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource, identifiesClient, readSource } from '../../config/keys/key-sources.ts';
 import { clientId, idOfValue, parseClient } from '../../customers/client-id.ts';
-import { isSameLabel } from '../../customers/records/label-index.ts';
+import { isKnownTeam } from '../../customers/known-clients.ts';
+import { isSameLabel } from '../../customers/records/labels.ts';
 import { hasExpired } from '../../customers/records/record-replica.ts';
 import { teamId } from '../../customers/records/team-id.ts';
 import { isReplaced, rotationStateOf } from '../../customers/rotations.ts';
@@ -34,12 +38,11 @@ import {
   checkAccents,
   checkFields,
   idOfClient,
-  invalid,
   refuse,
   refuseUnclearSource,
 } from '../record-checks.ts';
 import { RotationState } from '../rotation/rotation-schema.ts';
-import { isKnownTeam, LabeledTeams, teamsWithLabel } from '../search/team-search.ts';
+import { LabeledTeams, teamsWithLabel } from '../search/team-search.ts';
 import { confirmChanges, storeChange } from '../writes/record-changes.ts';
 import { customerWarnings } from './customer-warnings.ts';
 import { InheritedPlan, inheritedPlanOf } from './inherited-plan.ts';

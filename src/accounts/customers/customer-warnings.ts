@@ -2,7 +2,7 @@
 
 import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { writtenId } from '../../customers/client-id.ts';
-import { isSameLabel } from '../../customers/records/label-index.ts';
+import { isSameLabel } from '../../customers/records/labels.ts';
 import type { Customer } from '../../customers/records/record.ts';
 import { isReplaced, isRetired, oldKeysOf, rotationStateOf } from '../../customers/rotations.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
@@ -97,7 +97,7 @@ function differentPlansWarning(team: string, { config, records }: AdminDeps): st
     .find(({ key, plans }) => plans.size > 0 && key.flat().some(({ kind }) => kind === 'customer'));
   if (teamLimit === undefined) return undefined;
 
-  const plans = records.plansOfTeam(escapeValue(team)).map((plan) => plan ?? 'no plan');
+  const plans = records.teams.plansOf(escapeValue(team)).map((plan) => plan ?? 'no plan');
   if (plans.length < 2) return undefined;
 
   return (

@@ -1,4 +1,5 @@
 /** The field `inheritedPlan` of a listed customer. Its field `plan` is never an inherited plan. */
+
 import { Type } from 'typebox';
 import type { Customer } from '../../customers/records/record.ts';
 import type { Records } from '../../customers/records/records.ts';
@@ -10,6 +11,6 @@ export const InheritedPlan = Type.Optional(
 
 /** Returns the field for a customer, or an empty object if the customer inherits no plan. */
 export function inheritedPlanOf(customer: Customer, records: Records): { inheritedPlan?: string } {
-  const { plan } = records.withTeamPlan(customer);
+  const { plan } = records.teams.withInheritedPlan(customer);
   return plan === undefined || customer.plan !== undefined ? {} : { inheritedPlan: plan };
 }

@@ -9,10 +9,10 @@
  */
 
 import type { AdminDeps } from '../../admin/admin-deps.ts';
-import type { ClientPattern, KeySource } from '../../config/config.ts';
+import type { ClientPattern, KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource, identifiesClient } from '../../config/keys/key-sources.ts';
 import { clientId, isReadFrom } from '../../customers/client-id.ts';
-import type { LabelIndex } from '../../customers/records/label-index.ts';
+import type { NameIndex } from '../../customers/records/name-index.ts';
 import type { OverrideId } from '../../customers/records/record.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
@@ -28,7 +28,7 @@ export function refuseLabelAsCustomer(
   name: string,
   client: string,
   { records, config }: AdminDeps,
-  imported?: LabelIndex,
+  imported?: NameIndex,
 ): void {
   const [source] = config().customers ?? [];
   if (source === undefined || records.has({ kind: 'customer', client })) return;
@@ -58,7 +58,7 @@ export function requireLabels(name: string, { records }: AdminDeps): void {
  * @throws ProblemError 400 if the key is the label of a customer
  */
 export function refuseLabelAsKey(key: string, source: KeySource, { records }: AdminDeps): void {
-  const other = labeledCustomer(records.customersWithLabelEvenIfExpired(key), records);
+  const other = labeledCustomer(records.customersWithLabel(key), records);
   if (other === undefined) return;
 
   throw new ProblemError({
@@ -99,14 +99,11 @@ function refuseLabel(
   name: string,
   source: KeySource,
   records: Records,
-  imported?: LabelIndex,
+  imported?: NameIndex,
 ): void {
   if (hasSource(name)) return;
 
-  const labeled = [
-    records.customersWithLabelEvenIfExpired(name),
-    imported?.clientsWith(name) ?? [],
-  ];
+  const labeled = [records.customersWithLabel(name), imported?.idsWith(name) ?? []];
   const other = labeledCustomer(withoutClient({ source, value: name }, labeled), records);
   if (other === undefined) return;
 

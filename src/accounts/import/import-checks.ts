@@ -3,6 +3,7 @@
 import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { textAfterRoundTrip } from '../../admin/csv.ts';
 import type { ScopedRequest } from '../../admin/guard.ts';
+import { invalid } from '../../admin/problems.ts';
 import { SCHEME } from '../../config/mistakes/stray-text.ts';
 import { writtenId } from '../../customers/client-id.ts';
 import type { Customer, RecordChange, Team } from '../../customers/records/record.ts';
@@ -10,7 +11,7 @@ import type { RecordUpdate } from '../../customers/records/record-updates.ts';
 import { teamId } from '../../customers/records/team-id.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { checkNewFields } from '../customers/customer-routes.ts';
-import { checkAccents, invalid } from '../record-checks.ts';
+import { checkAccents } from '../record-checks.ts';
 import type { TeamChange } from '../teams/team-changes.ts';
 import { checkTeamChange, teamUpdates } from '../teams/team-changes.ts';
 import { firstMonthsOfTeam } from '../teams/team-effects.ts';
@@ -79,7 +80,7 @@ export function checkTeamEntry(
   { teamNames, deps }: ImportContext,
 ): CheckedEntry<TeamChange> {
   const { name } = entry;
-  const current = deps.records.teamNamed(name);
+  const current = deps.records.teams.named(name);
   const fields = differingFields(entry, current, TEAM_FIELDS);
   const client = teamId(name);
   const value = { ...current, ...fields, name };
@@ -165,7 +166,7 @@ function refuseLabelAsKey({ key }: CustomerEntry, { records }: AdminDeps): void 
   if (key === undefined) return;
 
   const hint = 'check the order of the cells, or name the source if this really is a key';
-  if (!records.customersWithLabelEvenIfExpired(key).next().done) {
+  if (!records.customersWithLabel(key).next().done) {
     throw invalid('the key is the label of another customer', hint);
   }
   if (/\s/.test(key.trim().replace(SCHEME, ''))) {

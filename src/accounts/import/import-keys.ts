@@ -1,14 +1,15 @@
 /** Finds the ID of an imported customer from its key, the SHA-256 of its key, or its written ID. */
 import { hash } from 'node:crypto';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
+import { invalid } from '../../admin/problems.ts';
 import { HASHED } from '../../base/text/key-format.ts';
-import type { KeySource } from '../../config/config.ts';
+import type { KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource } from '../../config/keys/key-sources.ts';
 import { idOfValue, parseClient, readClientOrId } from '../../customers/client-id.ts';
 import { hashText } from '../../request/keys/key-hash.ts';
 import { idOfKey, sourceNamed } from '../customers/customer-routes.ts';
 import { literalKeyErrorOf } from '../customers/new-keys.ts';
-import { idOfClient, invalid, refuse } from '../record-checks.ts';
+import { idOfClient, refuse } from '../record-checks.ts';
 import type { CustomerNames } from './import-entries.ts';
 import { HEX_DIGEST } from './import-entries.ts';
 

@@ -3,9 +3,11 @@
  * 100,000 customers would block the event loop and outlast every timeout. The command therefore
  * sends all batches as a dry run first, and only then stores them.
  */
+
 import { Type } from 'typebox';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
+import { invalid } from '../../admin/problems.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { Patch } from '../customers/customer-routes.ts';
 import {
@@ -19,7 +21,6 @@ import {
   RECORDS_PER_ITERATION,
   requireRecords,
 } from '../record-api.ts';
-import { invalid } from '../record-checks.ts';
 import { MAX_TEAM_NAME_LENGTH, storeTeamChanges } from '../teams/team-changes.ts';
 import { TeamEffects } from '../teams/team-effects.ts';
 import { confirmChanges, storeChanges } from '../writes/record-changes.ts';
@@ -155,7 +156,7 @@ export function importRoutes(app: AdminApp, deps: AdminDeps): void {
     await confirmChanges(request, updated, unsaved(deps));
     const outcome = body.more ? {} : await logAndSave(deps, request.by, []);
     const storedTeams = teams.map((team) =>
-      withFirstMonths(team, team.change && deps.records.teamNamed(team.change.name), deps),
+      withFirstMonths(team, team.change && deps.records.teams.named(team.change.name), deps),
     );
     return { teams: storedTeams, customers: results, ...outcome };
   });

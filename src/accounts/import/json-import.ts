@@ -1,11 +1,14 @@
 /** Checks the entries of `PUT /v1/customers`, and names each invalid entry without its key. */
+
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
+import { invalid } from '../../admin/problems.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { printable } from '../../base/text/printable.ts';
 import { parseClient } from '../../customers/client-id.ts';
-import { LabelIndex } from '../../customers/records/label-index.ts';
+import { comparableLabel } from '../../customers/records/labels.ts';
+import { NameIndex } from '../../customers/records/name-index.ts';
 import type { Customer } from '../../customers/records/record.ts';
 import type { RecordUpdate } from '../../customers/records/record-updates.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
@@ -14,7 +17,7 @@ import { hashText } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
 import { refuseLabelAsCustomer, requireLabels } from '../customers/label-checks.ts';
 import { RECORDS_PER_ITERATION } from '../record-api.ts';
-import { checkAccents, idOfClient, invalid } from '../record-checks.ts';
+import { checkAccents, idOfClient } from '../record-checks.ts';
 import { membersOf } from './json-members.ts';
 
 /** The most entries in one import. */
@@ -74,7 +77,7 @@ export async function checkImport(
 
   const values = new Map<string, Customer>();
   const clients = new Map<Entry, string>();
-  const labels = new LabelIndex(values);
+  const labels = new NameIndex(comparableLabel, (client) => values.get(client)?.label);
   const teams = new Set<string>();
   let growth = 0;
   await checkEach((entry) => {
@@ -97,7 +100,7 @@ export async function checkImport(
       growth += deps.recordRoom.growthOf({ kind: 'customer', client }, value);
     values.set(client, value);
     clients.set(entry, client);
-    labels.add(client, value);
+    labels.add(client, value.label);
   });
   await checkEach((entry) => {
     const client = clients.get(entry);

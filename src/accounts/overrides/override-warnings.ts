@@ -5,11 +5,13 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
+import { invalid } from '../../admin/problems.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import type { Rate } from '../../base/vocabulary/rates.ts';
 import { boundedRates, formatRate, parseRate } from '../../base/vocabulary/rates.ts';
-import type { Config, KeySource, LimitConfig } from '../../config/config.ts';
+import type { Config, LimitConfig } from '../../config/config.ts';
 import { customersOf, datedRate, withAlternatives } from '../../config/config.ts';
+import type { KeySource } from '../../config/keys/key-sources.ts';
 import type { Exception } from '../../config/limits/lower-limits.ts';
 import {
   allowsLess,
@@ -22,7 +24,6 @@ import type { PlanNumbers } from '../../limiter/compiling/plan.ts';
 import type { SenderPlans } from '../../limiter/plans/plan-selector.ts';
 import { hashLong } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
-import { invalid } from '../record-checks.ts';
 
 /** The key that gets an override. */
 interface OverriddenKey {

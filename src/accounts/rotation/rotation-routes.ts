@@ -11,6 +11,7 @@
  * 4. Without a grace period, the old key also gets an ordinary block. That block needs no clock,
  *    and versions of Sluice that know no rotations obey it.
  */
+
 import assert from 'node:assert/strict';
 import type { FastifyRequest } from 'fastify';
 import type { Static } from 'typebox';
@@ -19,6 +20,7 @@ import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { requireScope } from '../../admin/guard.ts';
 import { problems } from '../../admin/openapi-problems.ts';
+import { invalid } from '../../admin/problems.ts';
 import { DAY_MS, DURATION_HINT, parseDuration } from '../../base/units.ts';
 import { writtenId } from '../../customers/client-id.ts';
 import type {
@@ -55,7 +57,7 @@ import {
   requireRecords,
   routeOptions,
 } from '../record-api.ts';
-import { idOfClient, invalid, refuse } from '../record-checks.ts';
+import { idOfClient, refuse } from '../record-checks.ts';
 import {
   confirmChanges,
   entityTagOf,

@@ -10,19 +10,19 @@
 import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { HASHED } from '../../base/text/key-format.ts';
-import type { ClientPattern, Config, KeySource, LimitConfig } from '../../config/config.ts';
+import type { Config, LimitConfig } from '../../config/config.ts';
+import type { ClientPattern, KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource } from '../../config/keys/key-sources.ts';
 import { clientId, readBlockOrId } from '../../customers/client-id.ts';
-import { comparableLabel, isSameLabel } from '../../customers/records/label-index.ts';
+import { hasRecord, isKnownTeam, labelOf } from '../../customers/known-clients.ts';
+import { comparableLabel, isSameLabel } from '../../customers/records/labels.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { isReplaced } from '../../customers/rotations.ts';
 import { folded } from '../../request/folded.ts';
 import { isSecret } from '../../request/keys/key.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
-import { hasRecord } from '../record-checks.ts';
 import type { SearchMatch } from './search-schema.ts';
 import { MAX_MATCHES } from './search-schema.ts';
-import { isKnownTeam, labelOf } from './team-search.ts';
 
 /** The labels that are compared in one iteration of the event loop. */
 const LABELS_PER_ITERATION = 1_000;

@@ -4,6 +4,7 @@
  * or is a team or a top key. Any mistyped text would otherwise look like a client with a full
  * quota. `selection.ts` then decides which of the matches is meant.
  */
+
 import assert from 'node:assert/strict';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { definedFields } from '../../admin/json-values.ts';
@@ -15,6 +16,7 @@ import { customersOf, planNamesOf } from '../../config/config.ts';
 import { formatPart } from '../../config/keys/key-sources.ts';
 import { copiedKeyErrorOf } from '../../config/mistakes/copied-keys.ts';
 import { clientId, networksAround, readBlockOrId } from '../../customers/client-id.ts';
+import { hasRecord, isKnownTeam } from '../../customers/known-clients.ts';
 import { TEAM_TAG } from '../../customers/records/team-id.ts';
 import {
   clientsBlockedWith,
@@ -24,7 +26,6 @@ import {
 } from '../../customers/rotations.ts';
 import { teamIdOf } from '../../customers/team-blocks.ts';
 import { KeyReader } from '../../request/keys/key.ts';
-import { hasRecord } from '../record-checks.ts';
 import { whyTeamIsRequired } from '../writes/record-warnings.ts';
 import type { Candidate } from './candidates.ts';
 import { keyCandidate, labelCandidates, namedCandidate, valueCandidates } from './candidates.ts';
@@ -35,7 +36,6 @@ import type { ClientQuota, SearchMatch, SearchResult, SkippedLimit } from './sea
 import { MAX_MATCHES } from './search-schema.ts';
 import { certainMatch, overridePathOf, whyNone, whyNotChangeable } from './selection.ts';
 import { hashPrefixIn, recordsWithHash } from './short-hashes.ts';
-import { isKnownTeam } from './team-search.ts';
 
 const EXACT = { exact: true };
 

@@ -8,16 +8,16 @@
 
 import { isUnexplainedText } from '../../admin/bare-values.ts';
 import { KNOWN_METHODS } from '../../base/network/http.ts';
-import type { Config, KeySource, LimitConfig } from '../../config/config.ts';
+import type { Config, LimitConfig } from '../../config/config.ts';
 import { withAlternatives } from '../../config/config.ts';
+import type { KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource } from '../../config/keys/key-sources.ts';
 import { clientId } from '../../customers/client-id.ts';
+import { hasRecord, isKnownTeam } from '../../customers/known-clients.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { keysMeantBy } from '../../limiter/inspection/key-admin.ts';
 import { isSecret, KeyReader } from '../../request/keys/key.ts';
-import { hasRecord } from '../record-checks.ts';
 import type { Candidate } from './candidates.ts';
-import { isKnownTeam } from './team-search.ts';
 
 /** A key of one limit. Unlike other IDs, its ID can contain a credential. */
 export interface CombinedCandidate extends Candidate {

@@ -1,6 +1,7 @@
 /** Changes the records of teams, for the routes of teams and for the import. */
 import { isDeepStrictEqual } from 'node:util';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
+import { invalid } from '../../admin/problems.ts';
 import { DAY_MS } from '../../base/units.ts';
 import type { Config } from '../../config/config.ts';
 import { planNamesOf } from '../../config/config.ts';
@@ -10,7 +11,7 @@ import { teamId, teamKey } from '../../customers/records/team-id.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { BillingDays } from '../../limiter/plans/team-months.ts';
 import { outdatedRecords } from '../record-api.ts';
-import { checkFields, invalid } from '../record-checks.ts';
+import { checkFields } from '../record-checks.ts';
 import type { ChangeRequest } from '../writes/record-changes.ts';
 import { storeChanges } from '../writes/record-changes.ts';
 import type { LatestUsage } from './team-usage.ts';
@@ -90,7 +91,7 @@ export async function teamUpdates(
   if (withDay.length > 0 && !(await records.catchUp())) throw outdatedRecords();
 
   const moved = withDay.flatMap(({ name, fields }) => {
-    const days = daysOf(records.billingDaysOfTeam(teamKey(name)));
+    const days = daysOf(records.teams.billingDaysOf(teamKey(name)));
     return days.firstDay === (fields.firstDay ?? undefined) ? [] : { name, days };
   });
   const latest = await latestUsageOf(moved, deps);
@@ -121,7 +122,7 @@ export async function teamRemoval(
   check: (current: Team | undefined) => void,
   deps: AdminDeps,
 ): Promise<RecordUpdate<Team>> {
-  const days = daysOf(deps.records.billingDaysOfTeam(teamKey(name)));
+  const days = daysOf(deps.records.teams.billingDaysOf(teamKey(name)));
   const moved = days.firstDay === undefined ? [] : [{ name, days }];
   const latest = (await latestUsageOf(moved, deps)).get(name);
   return {

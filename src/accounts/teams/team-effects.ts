@@ -1,4 +1,5 @@
 /** Reports to an operator where a change of a team does not apply, or applies only later. */
+
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
@@ -44,7 +45,7 @@ export async function effectsOfTeam(
 ): Promise<Static<typeof TeamEffects>> {
   let keys = 0;
   const ownPlans: Static<typeof OwnPlan>[] = [];
-  await deps.records.visitKeysOfTeams([team.name], (client, { label, plan }) => {
+  await deps.records.teams.visitKeys([team.name], (client, { label, plan }) => {
     keys++;
     if (plan === undefined || ownPlans.length === PAGE_SIZE) return;
     ownPlans.push({ client, ...(label !== undefined && { label }), plan });

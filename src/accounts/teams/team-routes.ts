@@ -11,8 +11,8 @@ import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { hasScope } from '../../admin/guard.ts';
 import { problems } from '../../admin/openapi-problems.ts';
+import { invalid } from '../../admin/problems.ts';
 import { plural } from '../../base/text/plural.ts';
-import { lookOfTeam } from '../../config/mistakes/team-look.ts';
 import type { ClientRecordId, Team } from '../../customers/records/record.ts';
 import { teamId } from '../../customers/records/team-id.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
@@ -30,7 +30,7 @@ import {
   requireRecords,
   routeOptions,
 } from '../record-api.ts';
-import { checkAccents, invalid } from '../record-checks.ts';
+import { checkAccents } from '../record-checks.ts';
 import { teamsWithLabel } from '../search/team-search.ts';
 import { confirmChanges, entityTagOf, storeChange } from '../writes/record-changes.ts';
 import type { TeamChange } from './team-changes.ts';
@@ -90,7 +90,7 @@ function addReading(app: AdminApp, deps: AdminDeps): void {
       return { client, name: team.name, ...fieldsOf(team), keys: 0 };
     });
     const byName = new Map(clients.map((listed) => [listed.name, listed]));
-    await records.visitKeysOfTeams([...byName.keys()], (_client, { team = '' }) => {
+    await records.teams.visitKeys([...byName.keys()], (_client, { team = '' }) => {
       const listed = byName.get(team);
       if (listed !== undefined) listed.keys++;
     });
@@ -102,10 +102,10 @@ function addReading(app: AdminApp, deps: AdminDeps): void {
   const options = routeOptions('get team', 'Show a team', READERS, Fields, { params });
   app.get(URL_OF_TEAM, options, async ({ params: { team: name } }, reply) => {
     requireRecords(deps);
-    if (records.teamNamed(name) === undefined) await records.catchUp();
+    if (records.teams.named(name) === undefined) await records.catchUp();
     reply.header('etag', entityTagOf(idOf(name), deps));
 
-    const team = records.teamNamed(name);
+    const team = records.teams.named(name);
     if (team === undefined) throw noSuchTeam(name, deps);
     return fieldsOf(team);
   });
@@ -200,7 +200,7 @@ function addRemoval(app: AdminApp, deps: AdminDeps): void {
 
 /** @throws ProblemError 409 if the removal would take the plan away from a key */
 function refuseWhileInherited(team: Team | undefined, { records }: AdminDeps): void {
-  const heirs = team?.plan === undefined ? 0 : records.heirsOfTeam(team.name).length;
+  const heirs = team?.plan === undefined ? 0 : records.teams.heirsOf(team.name).length;
   if (heirs === 0) return;
 
   const keys = plural(heirs, 'key inherits', 'keys inherit');
@@ -216,7 +216,7 @@ function refuseWhileInherited(team: Team | undefined, { records }: AdminDeps): v
 /** @throws ProblemError 400 if a change would create a team that is named like another's label */
 function refuseLabelAsName(name: string, deps: AdminDeps): void {
   const { records } = deps;
-  if (records.teamNamed(name) !== undefined || records.hasTeamKeys(name)) return;
+  if (records.teams.named(name) !== undefined || records.teams.hasKeys(name)) return;
 
   const labeled = teamLabeled(name, deps);
   if (labeled === undefined) return;
@@ -228,10 +228,9 @@ function refuseLabelAsName(name: string, deps: AdminDeps): void {
 
 /** A team without keys may be a misspelling of another team, which the change has then missed. */
 function lookAlikeWarnings(name: string, { records }: AdminDeps): string[] {
-  if (records.hasTeamKeys(name)) return [];
+  if (records.teams.hasKeys(name)) return [];
 
-  const look = lookOfTeam(name);
-  const other = records.teamNames().find((each) => each !== name && lookOfTeam(each) === look);
+  const other = records.teams.lookAlikeOf(name);
   if (other === undefined) return [];
   return [
     `this team looks like the team ${other}, but is a separate team without keys ` +

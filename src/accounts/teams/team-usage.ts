@@ -69,7 +69,7 @@ async function usageIn(
   months: readonly string[],
   deps: AdminDeps,
 ): Promise<Map<string, LatestUsage>> {
-  const withKeys = names.filter((name) => deps.records.hasTeamKeys(name));
+  const withKeys = names.filter((name) => deps.records.teams.hasKeys(name));
   const assumed = new Map(withKeys.map((name) => [name, 'current'] as const));
   // The counters of a key with several parts cannot be found by one part.
   if (limit.key.length > 1) return assumed;

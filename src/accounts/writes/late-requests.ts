@@ -8,6 +8,7 @@
  *
  * A request whose connection is late too, as through a proxy, looks new. Only `If-Match` stops it.
  */
+
 import assert from 'node:assert/strict';
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
@@ -16,6 +17,12 @@ import type { RecordVersion } from '../../customers/records/record-format.ts';
 import { parseRecordId } from '../../customers/records/record-format.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { isRevocation } from '../../customers/records/revocation-rules.ts';
+
+declare module 'fastify' {
+  interface FastifyInstance {
+    lateRequests: LateRequests;
+  }
+}
 
 /** If the time of a revocation is unknown, a request is late if it has taken longer than this. */
 const PROMPT_MS = 1_000;

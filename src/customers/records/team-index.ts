@@ -1,4 +1,5 @@
 /** Finds the plans in a team, without a search of all customers or of all members of the team. */
+
 import { hashLong } from '../../request/keys/key-hash.ts';
 import type { Customer } from './record.ts';
 import { teamKey } from './team-id.ts';
@@ -56,9 +57,9 @@ export class TeamIndex {
     if (members.size === 0) this.#teams.delete(key);
   }
 
-  /** Returns the teams that have members, as keys write them. */
-  keys(): Iterable<string> {
-    return this.#teams.keys();
+  /** Returns whether the team with this key has a member. */
+  has(key: string): boolean {
+    return this.#teams.has(key);
   }
 
   /** Yields the IDs of all members of the team with this name. */

@@ -1,4 +1,5 @@
 /** Checks and stores the adjustments of one request to the admin API. */
+
 import assert from 'node:assert/strict';
 import { yieldingPages } from '../../base/pages.ts';
 import type { LimitConfig } from '../../config/config.ts';
@@ -88,7 +89,7 @@ export class AdjustmentBatch {
   async check(requested: readonly RequestedAdjustment[]): Promise<BatchResult> {
     const errors: AdjustmentRefusal[] = [];
     const entries: Entry[] = [];
-    const keys = await UsageKeys.of(this.#limit, this.#deps);
+    const keys = new UsageKeys(this.#limit, this.#deps);
     const pages = yieldingPages(this.#deps.clock, requested.entries(), ENTRIES_PER_ITERATION);
     for await (const page of pages) {
       for (const [index, each] of page) {

@@ -137,11 +137,11 @@ function scheduleOf(
   const unit = limit && usageUnitOf(limit);
   if (limit === undefined || unit === undefined) {
     const latest = latestOf(totals);
-    const otherFirstDays = [...records.firstDays, ...records.firstDaysOfTeams];
+    const otherFirstDays = [...records.firstDays, ...records.teams.firstDays];
     return latest && { ...scheduleOfStored(latest, clock.now()), otherFirstDays };
   }
 
-  const otherFirstDays = [...(countsByTeam(limit) ? records.firstDaysOfTeams : records.firstDays)];
+  const otherFirstDays = [...(countsByTeam(limit) ? records.teams.firstDays : records.firstDays)];
   return { unit, timeZone: 'UTC', firstDay: 1, ...limit.calendar, otherFirstDays };
 }
 

@@ -3,15 +3,13 @@
 import type { Candidate } from '../../accounts/search/candidates.ts';
 import { namedCandidate, valueCandidates } from '../../accounts/search/candidates.ts';
 import { keyOfClient } from '../../accounts/search/client-key.ts';
-import { isKnownTeam, labelOf } from '../../accounts/search/team-search.ts';
 import type { AdminDeps } from '../../admin/admin-deps.ts';
-import { yieldingPages } from '../../base/pages.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { formatPart } from '../../config/keys/key-sources.ts';
 import { writtenId } from '../../customers/client-id.ts';
-import { comparableLabel, isSameLabel } from '../../customers/records/label-index.ts';
-import { RECORDS_PER_ITERATION } from '../../customers/records/record-replica.ts';
+import { isKnownTeam, labelOf } from '../../customers/known-clients.ts';
+import { isSameLabel } from '../../customers/records/labels.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { KeyReader } from '../../request/keys/key.ts';
@@ -42,41 +40,11 @@ export class UsageKeys {
   readonly #limit: LimitConfig;
   readonly #deps: AdminDeps;
   readonly #reader: KeyReader;
-  /** The IDs of rotated keys, by the ID of their successor. */
-  readonly #predecessors = new Map<string, string>();
-  /** The IDs of teams, by their comparable label. */
-  readonly #teams = new Map<string, string[]>();
 
-  private constructor(limit: LimitConfig, deps: AdminDeps) {
+  constructor(limit: LimitConfig, deps: AdminDeps) {
     this.#limit = limit;
     this.#deps = deps;
     this.#reader = KeyReader.ofLimit(limit);
-  }
-
-  /** Reads the records that have no index. Requests are served meanwhile. */
-  static async of(limit: LimitConfig, deps: AdminDeps): Promise<UsageKeys> {
-    const { records, clock } = deps;
-    const keys = new UsageKeys(limit, deps);
-    const idsOf = (kind: 'team' | 'rotation') =>
-      yieldingPages(clock, records.clientsWith(kind), RECORDS_PER_ITERATION);
-
-    for await (const ids of idsOf('team')) {
-      for (const id of ids) {
-        const label = labelOf(id, records);
-        if (label === undefined) continue;
-
-        const sameLabel = keys.#teams.get(comparableLabel(label)) ?? [];
-        sameLabel.push(id);
-        keys.#teams.set(comparableLabel(label), sameLabel);
-      }
-    }
-    for await (const ids of idsOf('rotation')) {
-      for (const id of ids) {
-        const rotation = records.ofClient('rotation', id);
-        if (rotation !== undefined) keys.#predecessors.set(rotation.successor, id);
-      }
-    }
-    return keys;
   }
 
   /** @throws ProblemError 404 if the name means no key of the limit, and 409 if it means several */
@@ -119,13 +87,14 @@ export class UsageKeys {
   /** Returns the customers and teams with a label, and the keys that those customers replace. */
   #withLabel(label: string): Candidate[] {
     const { records } = this.#deps;
-    const teams = this.#teams.get(comparableLabel(label)) ?? [];
-    const inAnyCase = [...records.customersWithLabel(label), ...teams];
+    const inAnyCase = [
+      ...records.withLabel(label).filter((id) => labelOf(id, records) !== undefined),
+    ];
     const exact = inAnyCase.filter((id) => isSameLabel(labelOf(id, records) ?? '', label));
     const ids = exact.length > 0 ? exact : inAnyCase;
 
     // After a rotation, a label would mean another row than before, and an ID could count twice.
-    const replaced = ids.flatMap((id) => this.#predecessors.get(id) ?? []);
+    const replaced = ids.flatMap((id) => records.predecessorOf(id) ?? []);
     const config = this.#deps.config();
     return [...ids, ...replaced].flatMap((id) => namedCandidate(id, config) ?? []);
   }

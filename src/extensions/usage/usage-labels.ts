@@ -5,8 +5,9 @@
 import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { pagesOf, yieldingPages } from '../../base/pages.ts';
 import { DAY_MS } from '../../base/units.ts';
-import type { KeySource, LimitConfig } from '../../config/config.ts';
+import type { LimitConfig } from '../../config/config.ts';
 import { customersOf } from '../../config/config.ts';
+import type { KeySource } from '../../config/keys/key-sources.ts';
 import { clientsIn, teamIn } from '../../customers/key-owners.ts';
 import { hasExpired, RECORDS_PER_ITERATION } from '../../customers/records/record-replica.ts';
 import type { Records } from '../../customers/records/records.ts';
@@ -74,7 +75,7 @@ export function labelLookup(
   const parts: readonly (readonly KeySource[])[] = limit?.key ?? [customersOf(config()) ?? []];
   const teamOf = (key: string): string | undefined => {
     if (limit !== undefined) return teamIn(key, parts);
-    return records.plansOfTeam(key).length > 0 || records.teamWithKey(key) ? key : undefined;
+    return records.teams.plansOf(key).length > 0 || records.teams.withKey(key) ? key : undefined;
   };
 
   return async (keys) => {
@@ -85,7 +86,7 @@ export function labelLookup(
         const clients = clientsIn(key, parts);
         const [owner] = clients.flatMap((client) => records.customerEvenIfExpired(client) ?? []);
         const team = teamOf(key);
-        const ofTeam = team && (records.teamWithKey(team)?.label ?? records.nameOfTeam(team));
+        const ofTeam = team && (records.teams.withKey(team)?.label ?? records.teams.nameOf(team));
         labels.set(key, owner?.label ?? ofTeam ?? '');
         if (owner !== undefined) continue;
 

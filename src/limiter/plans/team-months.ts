@@ -13,6 +13,7 @@
  * Counters and stored usage do not know short months. They use the whole month of the new day,
  * here 17 January to 17 February, which has the same end.
  */
+
 import type { Calendar, Period } from '../../base/calendar.ts';
 import { DEFAULT_CALENDAR, periodAt } from '../../base/calendar.ts';
 import type { LimitConfig } from '../../config/config.ts';
@@ -95,10 +96,10 @@ export function billingDaysOf(
   key: string,
   records: Records,
 ): BillingDays | undefined {
-  if (records.firstDaysOfTeams.size === 0) return undefined;
+  if (records.teams.firstDays.size === 0) return undefined;
 
   const team = teamIn(key, limit.key);
-  return team === undefined ? undefined : records.billingDaysOfTeam(team);
+  return team === undefined ? undefined : records.teams.billingDaysOf(team);
 }
 
 /** Finds the current first days of the teams in one limit, fast enough for each request. */

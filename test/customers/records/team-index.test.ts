@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { hash } from '../../../src/base/hash.ts';
-import { LabelIndex } from '../../../src/customers/records/label-index.ts';
+import { NameIndex } from '../../../src/customers/records/name-index.ts';
 import type { Customer } from '../../../src/customers/records/record.ts';
 import { Records } from '../../../src/customers/records/records.ts';
 import { teamId } from '../../../src/customers/records/team-id.ts';
@@ -29,7 +29,7 @@ it('a team of any size has the members and plans that were added and not removed
       ['pro'],
     );
     index.remove('owner', { team: 'acme', plan: 'pro' });
-    assert.deepEqual([...index.keys()], []);
+    assert.equal(index.has('acme'), false);
   }
 });
 
@@ -41,8 +41,8 @@ it('the first question about a team or a label visits no other customer', async 
   ]);
 
   const add = t.mock.method(TeamIndex.prototype, 'add');
-  const addLabel = t.mock.method(LabelIndex.prototype, 'add');
-  assert.equal(records.hasTeamKeys('acme'), true);
+  const addLabel = t.mock.method(NameIndex.prototype, 'add');
+  assert.equal(records.teams.hasKeys('acme'), true);
   assert.deepEqual(records.customersWithLabel('ada').toArray(), ['a']);
   assert.deepEqual([add.mock.callCount(), addLabel.mock.callCount()], [0, 0]);
 });
@@ -54,7 +54,7 @@ it('a stored team or label that is not a string does not stop the loading of rec
       { kind: 'customer', client: 'a', value: { team, label: team } as Customer },
     ]);
   }
-  assert.deepEqual([...records.teamNames()], ['acme']);
+  assert.deepEqual([...records.teams.membersOf('acme')], ['a']);
   assert.deepEqual(records.customersWithLabel('acme').toArray(), ['a']);
 });
 
@@ -63,9 +63,9 @@ it('a customer whose stored team is not a string inherits no plan', async () => 
   await records.put([
     { kind: 'team', client: teamId('acme'), value: { name: 'acme', plan: 'pro' } },
   ]);
-  assert.equal(records.withTeamPlan({ team: 'acme' }).plan, 'pro');
+  assert.equal(records.teams.withInheritedPlan({ team: 'acme' }).plan, 'pro');
   for (const team of [null, 42, {}]) {
-    assert.equal(records.withTeamPlan({ team } as Customer).plan, undefined);
+    assert.equal(records.teams.withInheritedPlan({ team } as Customer).plan, undefined);
   }
 });
 
