@@ -2,9 +2,9 @@
  * Keeps an API key from being taken for a claim or another value that Sluice does not hash.
  *
  * A bare value, one without a source, belongs to the first alternative of its part. Under
- * `jwt:sub|header:x-api-key`, a bare API key would therefore name a user, and would be stored and
- * logged in plain text. Bare values are also the notation of users, whose IDs can look like any API
- * key. A value is therefore refused only if its hash is known as an API key.
+ * `jwt:sub|header:x-api-key`, a bare API key would therefore name a user, and would be sent to the
+ * store in plain text. Bare values are also the notation of users, whose IDs can look like any API
+ * key. A read or a reset is therefore refused only if the hash is known as an API key.
  */
 
 import { HASHED } from '../base/text/key-format.ts';
@@ -68,12 +68,7 @@ export function refuseRecordedKey(limit: string, key: string, deps: AdminDeps): 
   if (mistake !== undefined) throw needsSource(mistake);
 }
 
-/** Returns the readings of the bare values in a key as values of secret sources. */
-export function secretReadingsOf(
-  limit: string,
-  key: string,
-  { config }: AdminDeps,
-): SecretReading[] {
+function secretReadingsOf(limit: string, key: string, { config }: AdminDeps): SecretReading[] {
   const parts = config().limits.get(limit)?.key ?? [];
   const texts = parts.length === 1 ? [key] : key.split(',');
   return parts.flatMap((sources, i) => {
@@ -89,7 +84,7 @@ export function secretReadingsOf(
 }
 
 /** The error does not repeat the value. */
-export function needsSource({ first, secret }: SecretReading): Error {
+function needsSource({ first, secret }: SecretReading): Error {
   const plain = formatSource(first);
   const hashed = formatSource(secret);
   return invalid(

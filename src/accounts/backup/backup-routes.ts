@@ -2,7 +2,6 @@
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { Type } from 'typebox';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { problems } from '../../admin/openapi-problems.ts';
 import { orUnavailable } from '../../admin/problems.ts';
@@ -10,7 +9,9 @@ import { content } from '../../admin/schemas.ts';
 import { reasonOf } from '../../base/errors.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
-import { closed, outdatedRecords, requireRecords } from '../record-api.ts';
+import type { AccountsDeps } from '../accounts-deps.ts';
+import { closed } from '../route-options.ts';
+import { requireLatestRecords } from '../writes/latest-records.ts';
 import type { BackupEntry } from './backup-entries.ts';
 import { BackupEntrySchema } from './backup-entries.ts';
 import type { BackupHeader, BackupTrailer } from './backup-format.ts';
@@ -21,7 +22,7 @@ import type { RestoreReport } from './restore-report.ts';
 import { RestoreReportSchema } from './restore-report.ts';
 
 /** What the routes need from an instance. */
-export interface BackupRoutesDeps extends AdminDeps {
+export interface BackupRoutesDeps extends AccountsDeps {
   /** The kinds of data that this instance can hold, in the order in which they are restored. */
   readonly backupParts: readonly BackupPart[];
 }
@@ -88,9 +89,7 @@ export function backupRoutes(app: AdminApp, deps: BackupRoutesDeps): void {
     },
     async ({ by }, reply) => {
       const createdAt = deps.clock.now();
-      requireRecords(deps);
-      if (!(await deps.records.catchUp())) throw outdatedRecords('no backup was written');
-
+      await requireLatestRecords(deps.records, 'no backup was written');
       deps.logger.info({ by }, 'backup started');
       // If the stream fails, Fastify aborts the response.
       const body = Readable.from(linesOfBackup(createdAt, deps)).on('error', (error) => {

@@ -3,7 +3,6 @@
  * scripts and people on call, so no single request with it may lock out all clients.
  * Also decides which blocks an operator with any scope has to confirm.
  */
-
 import type { AddressFiles } from '../../base/network/address-files.ts';
 import { AddressList } from '../../base/network/address-list.ts';
 import type { Config } from '../../config/config.ts';
@@ -63,7 +62,7 @@ export function whyBlockNeedsConfirmation(client: string, files: AddressFiles): 
 
 function whyNetworkIsWide(network: string, files: AddressFiles): string | undefined {
   const [address = '', prefix] = network.split('/');
-  // No scope can block an address that is a trusted proxy (`record-checks.ts`).
+  // No scope can block an address that is a trusted proxy (`block-rules.ts`).
   if (prefix === undefined) return undefined;
 
   const widest = address.includes(':') ? WIDEST_IPV6_PREFIX : WIDEST_IPV4_PREFIX;

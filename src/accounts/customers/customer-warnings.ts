@@ -1,11 +1,12 @@
 /** Warns if the record of a customer conflicts with the records of other customers. */
 
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { writtenId } from '../../customers/client-id.ts';
 import { isSameLabel } from '../../customers/records/labels.ts';
 import type { Customer } from '../../customers/records/record.ts';
+import type { Records } from '../../customers/records/records.ts';
 import { isReplaced, isRetired, oldKeysOf, rotationStateOf } from '../../customers/rotations.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
+import type { AccountState } from '../account-state.ts';
 
 /** The hint for an old key that a change of its successor has shut out. */
 export const HOW_TO_UNROTATE = 'to let it work again, run sluice customer unrotate with its ID';
@@ -22,16 +23,16 @@ export function customerWarnings(
   client: string,
   before: Customer | undefined,
   after: Customer,
-  deps: AdminDeps,
+  state: AccountState,
 ): string[] {
   const { label, team, plan } = after;
   const hasNewLabel = label !== undefined && label !== before?.label;
   const hasNewTeamOrPlan = team !== undefined && (team !== before?.team || plan !== before.plan);
   return [
-    hasNewLabel ? sameLabelWarning(client, label, deps) : undefined,
-    hasNewTeamOrPlan ? differentPlansWarning(team, deps) : undefined,
-    isRetired(client, deps.records) ? STILL_ROTATED : undefined,
-    ...unchangedOldKeyWarnings(client, before, after, deps),
+    hasNewLabel ? sameLabelWarning(client, label, state) : undefined,
+    hasNewTeamOrPlan ? differentPlansWarning(team, state) : undefined,
+    isRetired(client, state.records) ? STILL_ROTATED : undefined,
+    ...unchangedOldKeyWarnings(client, before, after, state),
   ].filter((warning) => warning !== undefined);
 }
 
@@ -39,7 +40,7 @@ export function customerWarnings(
 export function refusedOldKeyWarnings(
   client: string,
   change: 'block' | 'removal',
-  { records }: AdminDeps,
+  records: Records,
 ): string[] {
   // Without a customer, the old keys are refused with or without a block.
   const isBlockOnly = change === 'block' && records.ofClient('customer', client) !== undefined;
@@ -54,7 +55,7 @@ function unchangedOldKeyWarnings(
   client: string,
   before: Customer | undefined,
   after: Customer,
-  { records }: AdminDeps,
+  { records }: AccountState,
 ): string[] {
   return oldKeysOf(client, records).flatMap((oldKey) => {
     const old = records.ofClient('customer', oldKey);
@@ -75,13 +76,14 @@ function unchangedOldKeyWarnings(
 function sameLabelWarning(
   client: string,
   label: string,
-  { records }: AdminDeps,
+  { records }: AccountState,
 ): string | undefined {
   if (isReplaced(client, records)) return undefined;
 
   const other = records.customersWithLabel(label).find((each) => {
-    const otherLabel = records.ofClient('customer', each)?.label ?? '';
-    return each !== client && isSameLabel(otherLabel, label) && !isReplaced(each, records);
+    const otherLabel = records.ofClient('customer', each)?.label;
+    if (each === client || otherLabel === undefined) return false;
+    return isSameLabel(otherLabel, label) && !isReplaced(each, records);
   });
   if (other === undefined) return undefined;
 
@@ -91,7 +93,10 @@ function sameLabelWarning(
   );
 }
 
-function differentPlansWarning(team: string, { config, records }: AdminDeps): string | undefined {
+function differentPlansWarning(
+  team: string,
+  { config, records }: AccountState,
+): string | undefined {
   const teamLimit = config()
     .limits.values()
     .find(({ key, plans }) => plans.size > 0 && key.flat().some(({ kind }) => kind === 'customer'));

@@ -1,177 +1,145 @@
-/** Compares the entries of an import with the current records, and checks what they change. */
+/** Compares the entries of `POST /v1/customers/import` with the records, and plans their changes. */
 
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { textAfterRoundTrip } from '../../admin/csv.ts';
-import type { ScopedRequest } from '../../admin/guard.ts';
-import { invalid } from '../../admin/problems.ts';
-import { SCHEME } from '../../config/mistakes/stray-text.ts';
 import { writtenId } from '../../customers/client-id.ts';
-import type { Customer, RecordChange, Team } from '../../customers/records/record.ts';
-import type { RecordUpdate } from '../../customers/records/record-updates.ts';
-import { teamId } from '../../customers/records/team-id.ts';
+import type { Customer, RecordChange, RecordValue } from '../../customers/records/record.ts';
+import { teamId, teamKey } from '../../customers/records/team-id.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
-import { checkNewFields } from '../customers/customer-routes.ts';
-import { checkAccents } from '../record-checks.ts';
-import type { TeamChange } from '../teams/team-changes.ts';
-import { checkTeamChange, teamUpdates } from '../teams/team-changes.ts';
+import type { AccountState, Operator } from '../account-state.ts';
+import type { Batch } from '../customers/customer-rules.ts';
 import { firstMonthsOfTeam } from '../teams/team-effects.ts';
-import { requireScopeToLeaveTeam } from '../writes/blocked-teams.ts';
+import type { TeamRequest } from '../teams/team-rules.ts';
+import { checkTeam, teamChanges, teamRecordId } from '../teams/team-rules.ts';
+import type { Change } from '../writes/change.ts';
 import type { Fixes } from '../writes/record-warnings.ts';
 import { whyWithoutEffect } from '../writes/record-warnings.ts';
+import { batchOf, checkAll, checkedChange, orRefusal } from './import-batch.ts';
 import type { CustomerEntry, CustomerFields, EntryResult, TeamEntry } from './import-entries.ts';
 import { CUSTOMER_FIELDS, TEAM_FIELDS } from './import-entries.ts';
-import type { ImportKeys } from './import-keys.ts';
+import { ImportKeys } from './import-keys.ts';
 
 const SHEET_FIXES: Fixes = {
   missingTeam: 'name its team in the column team',
   dayOfTeam: 'move the day to the column teamFirstDay, and leave firstDay empty',
 };
 
+/** The body of a request. */
+export interface ImportRequest {
+  readonly teams?: readonly TeamEntry[];
+  readonly customers?: readonly CustomerEntry[];
+  readonly source?: string;
+}
+
 /** The result of an entry, with the change to store unless the entry is unchanged or invalid. */
-export interface CheckedEntry<Change> {
+export interface CheckedEntry {
   readonly result: EntryResult;
-  readonly change?: Change;
-  /** The bytes that the change adds to the records. */
-  readonly growth?: number;
+  readonly change?: Change<RecordValue>;
 }
 
 /** What the check of an entry needs to know about its request. */
-export interface ImportContext {
-  readonly request: ScopedRequest;
+interface ImportContext {
   readonly keys: ImportKeys;
-  /** Whether the request names its source, and so confirms that its keys are not labels. */
-  readonly hasSource: boolean;
-  /** The teams that the entries so far have named. */
-  readonly teamNames: Set<string>;
-  readonly deps: AdminDeps;
+  readonly batch: Batch;
+  readonly operator: Operator;
+  readonly state: AccountState;
 }
 
-/** Checks one customer. Unchanged fields are not checked, so an exported list is always valid. */
-export function checkCustomerEntry(
-  entry: CustomerEntry,
-  { request, keys, hasSource, teamNames, deps }: ImportContext,
-): CheckedEntry<RecordUpdate<Customer>> {
-  let client: string | undefined;
-  try {
-    client = keys.idOf(entry);
-    refuseRotated(client, deps);
-    const current = deps.records.ofClient('customer', client);
-    const fields = differingFields(entry, current, CUSTOMER_FIELDS);
-    const value = withoutNulls({ ...current, ...fields });
-    const warnings = warningsOf({ kind: 'customer', client, value }, deps);
-    const result = { ...resultOf(client, current, fields), ...warnings };
-    if (result.result === 'unchanged') return { result };
-
-    if (current === undefined && !hasSource) refuseLabelAsKey(entry, deps);
-    if (current === undefined) keys.checkNewKey(entry);
-    checkNewFields(client, withoutNulls(fields), deps);
-    checkAccents(withoutNulls(fields), deps, teamNames);
-    const change = updateOf(client, fields, deps);
-    requireScopeToLeaveTeam(request, client, change.compute(current), deps);
-    return { result, change, growth: deps.recordRoom.growthOf(change.id, value) };
-  } catch (error) {
-    return { result: invalidResult(error, entry, client) };
-  }
+/**
+ * Checks all entries. The results have their order.
+ * @throws ProblemError 400 if the source does not fit the entries
+ */
+export async function checkEntries(
+  { teams = [], customers = [], source }: ImportRequest,
+  operator: Operator,
+  state: AccountState,
+): Promise<Record<'teams' | 'customers', CheckedEntry[]>> {
+  const keys = new ImportKeys(customers, source, state);
+  const batch = batchOf(
+    customers,
+    ({ label }) => label,
+    (entry) => keys.nameOf(entry).id,
+  );
+  const context = { keys, batch, operator, state };
+  return {
+    teams: await checkTeams(teams, context),
+    customers: await checkAll(customers, (entry) => checkCustomer(entry, context), state.clock),
+  };
 }
 
-/** Checks one team. */
-export function checkTeamEntry(
-  entry: TeamEntry,
-  { teamNames, deps }: ImportContext,
-): CheckedEntry<TeamChange> {
-  const { name } = entry;
-  const current = deps.records.teams.named(name);
-  const fields = differingFields(entry, current, TEAM_FIELDS);
-  const client = teamId(name);
-  const value = { ...current, ...fields, name };
-  const warnings = warningsOf({ kind: 'team', client, value }, deps);
-  const result = { ...resultOf(client, current, fields), ...warnings };
-  if (result.result === 'unchanged') return { result };
+/** Unchanged fields are not checked, so an exported list is always valid. */
+function checkCustomer(entry: CustomerEntry, context: ImportContext): CheckedEntry {
+  const { keys, batch, operator, state } = context;
+  const name = orRefusal(() => keys.nameOf(entry));
+  if (name instanceof ProblemError) return { result: invalidResult(name, entry) };
 
-  try {
-    const change = { name, fields };
-    checkTeamChange(change, deps.config());
-    checkAccents({ team: name }, deps, teamNames);
-    return { result, change, growth: deps.recordRoom.growthOf({ kind: 'team', client }, value) };
-  } catch (error) {
-    return { result: invalidResult(error, entry, undefined) };
-  }
+  const client = name.id;
+  const current = state.records.ofClient('customer', client);
+  const fields = differingFields(entry, current, CUSTOMER_FIELDS);
+  const change = orRefusal(() =>
+    checkedChange({ name, fields, mode: 'import', batch }, operator, state),
+  );
+  if (change instanceof ProblemError) return { result: invalidResult(change, entry, client) };
+
+  const record = { ...change.id, value: change.compute() };
+  const result = {
+    ...resultOf(client, current, fields),
+    ...warningsOf(record, change.warnings, state),
+  };
+  return result.result === 'unchanged' ? { result } : { result, change };
 }
 
-/** Returns the results of checked teams as if they had been stored now. It stores nothing. */
-export async function previewTeams(
-  teams: readonly CheckedEntry<TeamChange>[],
-  deps: AdminDeps,
-): Promise<EntryResult[]> {
-  const changes = teams.flatMap(({ change }) => change ?? []);
-  const updates = await teamUpdates(changes, deps);
-  const updatesByChange = new Map(changes.map((change, i) => [change, updates[i]]));
+async function checkTeams(
+  entries: readonly TeamEntry[],
+  context: ImportContext,
+): Promise<CheckedEntry[]> {
+  const { state } = context;
+  const checked = await checkAll(entries, (entry) => checkTeamEntry(entry, context), state.clock);
+  const requests = checked.flatMap(({ request }) => request ?? []);
+  const changes = await teamChanges(requests, state);
+  const byRequest = new Map(requests.map((request, i) => [request, changes[i]]));
 
-  return teams.map((team) => {
-    const update = team.change && updatesByChange.get(team.change);
-    if (team.change === undefined || update === undefined) return team.result;
-    try {
-      const after = update.compute(deps.records.ofClient('team', teamId(team.change.name)));
-      return withFirstMonths(team, after ?? undefined, deps);
-    } catch (error) {
-      return invalidResult(error, {}, undefined);
-    }
+  return checked.map(({ result, request }) => {
+    const change = request && byRequest.get(request);
+    if (request === undefined || change === undefined) return { result };
+
+    const days = state.records.teams.billingDaysOf(teamKey(request.name));
+    const after = orRefusal(() => change.compute(days && { name: request.name, ...days }));
+    if (after instanceof ProblemError) return { result: invalidResult(after, {}) };
+
+    const hasNewDay = after !== null && request.fields.firstDay !== undefined;
+    const firstMonths = hasNewDay ? firstMonthsOfTeam(after, state) : [];
+    return { result: firstMonths.length === 0 ? result : { ...result, firstMonths }, change };
   });
 }
 
-/** Returns the result of a team whose value is `after`, and says when a postponed day begins. */
-export function withFirstMonths(
-  { result, change }: CheckedEntry<TeamChange>,
-  after: Team | undefined,
-  deps: AdminDeps,
-): EntryResult {
-  if (change?.fields.firstDay === undefined || after === undefined) return result;
+function checkTeamEntry(
+  entry: TeamEntry,
+  { batch, state }: ImportContext,
+): { readonly result: EntryResult; readonly request?: TeamRequest } {
+  const { name } = entry;
+  const current = state.records.teams.named(name);
+  const request = { name, fields: differingFields(entry, current, TEAM_FIELDS) };
+  const result = resultOf(teamId(name), current, request.fields);
+  const isUnchanged = result.result === 'unchanged';
 
-  const firstMonths = firstMonthsOfTeam(after, deps);
-  return firstMonths.length === 0 ? result : { ...result, firstMonths };
+  const warnings = isUnchanged ? [] : orRefusal(() => checkTeam(request, state, batch.teams));
+  if (warnings instanceof ProblemError) return { result: invalidResult(warnings, entry) };
+
+  const record = { ...teamRecordId(name), value: { ...current, ...request.fields, name } };
+  return {
+    result: { ...result, ...warningsOf(record, warnings, state) },
+    ...(!isUnchanged && { request }),
+  };
 }
 
 /** Unchanged entries have warnings too, so that the repetition of a stopped import shows all. */
-function warningsOf(change: RecordChange, deps: AdminDeps): Pick<EntryResult, 'warnings'> {
-  const warnings = whyWithoutEffect(change, deps.config(), deps.clock, SHEET_FIXES);
+function warningsOf(
+  record: RecordChange,
+  ofRules: readonly string[] | undefined,
+  { config, clock }: AccountState,
+): Pick<EntryResult, 'warnings'> {
+  const warnings = [...whyWithoutEffect(record, config(), clock, SHEET_FIXES), ...(ofRules ?? [])];
   return warnings.length === 0 ? {} : { warnings };
-}
-
-function updateOf(client: string, fields: CustomerFields, deps: AdminDeps): RecordUpdate<Customer> {
-  const id = { kind: 'customer', client } as const;
-  const compute = (current: Customer | undefined): Customer => {
-    // This runs again if another instance has removed the customer since the check.
-    if (current === undefined) refuseRevoked(client, deps);
-    return withoutNulls({ ...current, ...fields });
-  };
-  return { id, compute, fields: Object.keys(fields) };
-}
-
-/** An empty cell or a former team would otherwise change the record that invoices still need. */
-function refuseRotated(client: string, { records }: AdminDeps): void {
-  if (records.ofClient('rotation', client) === undefined) return;
-  throw invalid('this key has been rotated', 'use its new key, or delete the row');
-}
-
-/** @throws ProblemError 400 if a key without a valid record had one, as in last month's file */
-function refuseRevoked(client: string, { records }: AdminDeps): void {
-  const id = { kind: 'customer', client } as const;
-  const hint = 'delete the row, or let the key in again with sluice customer add';
-  if (records.isDeleted(id)) throw invalid('this customer was removed', hint);
-  if (records.has(id)) throw invalid('this customer has expired', hint);
-}
-
-/** A label, or a note below the table, would become a key that is easy to guess. */
-function refuseLabelAsKey({ key }: CustomerEntry, { records }: AdminDeps): void {
-  if (key === undefined) return;
-
-  const hint = 'check the order of the cells, or name the source if this really is a key';
-  if (!records.customersWithLabel(key).next().done) {
-    throw invalid('the key is the label of another customer', hint);
-  }
-  if (/\s/.test(key.trim().replace(SCHEME, ''))) {
-    throw invalid('the key contains a space, like a label or a note', hint);
-  }
 }
 
 /** Returns the fields of an entry that would change the record. */
@@ -200,10 +168,6 @@ function isSameValue(
   return stored === imported || textAfterRoundTrip(stored) === (imported ?? '');
 }
 
-function withoutNulls(fields: CustomerFields): Customer {
-  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value !== null));
-}
-
 function resultOf(client: string, current: object | undefined, fields: object): EntryResult {
   if (current === undefined) return { result: 'added', client };
 
@@ -217,14 +181,11 @@ function resultOf(client: string, current: object | undefined, fields: object): 
   };
 }
 
-/** @throws the error itself, unless it is a refusal */
 function invalidResult(
-  error: unknown,
+  error: ProblemError,
   { plan }: CustomerFields,
-  client: string | undefined,
+  client?: string,
 ): EntryResult {
-  if (!(error instanceof ProblemError)) throw error;
-
   const { detail, hint } = error.problem;
   // If columns are swapped, the unknown plan is a key.
   const cause = detail.replace(`the plan ${JSON.stringify(plan)}`, 'the plan of this row');

@@ -1,5 +1,7 @@
 /** The entries of an import and their results, which the command and the admin API exchange. */
+
 import type { Customer } from '../../customers/records/record.ts';
+import type { FieldChanges } from '../writes/change.ts';
 
 /** The most customers, and the most teams, in one request. Storing them is one step of the loop. */
 export const MAX_BATCH_ENTRIES = 500;
@@ -7,13 +9,6 @@ export const MAX_BATCH_ENTRIES = 500;
 export const MAX_IMPORTED_KEY_LENGTH = 8_192;
 /** Matches a SHA-256 in hexadecimal. PostgreSQL and MySQL write a prefix. */
 export const HEX_DIGEST = /^(?:\\x|0x)?([0-9a-f]{64})$/i;
-/**
- * Matches the error of a formula in the common languages of Excel, such as `#NAME?`, `#N/A`, `#NV`
- * or `#¡VALOR!`, or a formula that keeps digits as text.
- */
-export const FORMULA = /^(?:#[¡¿]?[\p{Lu}/0]+[!?]|#\p{Lu}\/\p{Lu}|#NV|#{3,}|Err:\d+|=".*")$/u;
-/** Matches what a database or a script writes for a missing value. */
-export const MISSING_VALUE = /^(?:null|none|nil|nan|undefined|n\/a|\\N|-+|\?+)$/i;
 
 /** The fields of a customer that an import can change. */
 export const CUSTOMER_FIELDS = ['label', 'team', 'plan', 'firstDay', 'expires'] as const;
@@ -21,7 +16,7 @@ export const CUSTOMER_FIELDS = ['label', 'team', 'plan', 'firstDay', 'expires'] 
 export const TEAM_FIELDS = ['label', 'plan', 'firstDay'] as const;
 
 /** The new values of some fields. `null` removes a field, and a missing field is kept. */
-export type CustomerFields = { readonly [Field in keyof Customer]?: Customer[Field] | null };
+export type CustomerFields = FieldChanges<Customer>;
 
 /** The ways to name a customer. An entry needs one of them, and all that it has must agree. */
 export interface CustomerNames {

@@ -5,34 +5,20 @@
  */
 
 import { Type } from 'typebox';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { invalid } from '../../admin/problems.ts';
-import { yieldingPages } from '../../base/pages.ts';
-import { Patch } from '../customers/customer-routes.ts';
-import {
-  boundedResponsesOf,
-  Customer,
-  changeOptions,
-  closed,
-  logAndSave,
-  Outcome,
-  outdatedRecords,
-  RECORDS_PER_ITERATION,
-  requireRecords,
-} from '../record-api.ts';
-import { MAX_TEAM_NAME_LENGTH, storeTeamChanges } from '../teams/team-changes.ts';
+import type { RecordValue } from '../../customers/records/record.ts';
+import type { AccountsDeps } from '../accounts-deps.ts';
+import { operatorOf } from '../accounts-deps.ts';
+import { CustomerPatch, CustomerSchema } from '../customers/customer-schema.ts';
+import { boundedResponsesOf, changeOptions, closed, Outcome } from '../route-options.ts';
 import { TeamEffects } from '../teams/team-effects.ts';
-import { confirmChanges, storeChanges } from '../writes/record-changes.ts';
+import { MAX_TEAM_NAME_LENGTH } from '../teams/team-names.ts';
+import type { Change } from '../writes/change.ts';
+import { write } from '../writes/write.ts';
 import type { CheckedEntry } from './import-checks.ts';
-import {
-  checkCustomerEntry,
-  checkTeamEntry,
-  previewTeams,
-  withFirstMonths,
-} from './import-checks.ts';
+import { checkEntries } from './import-checks.ts';
 import { MAX_BATCH_ENTRIES, MAX_IMPORTED_KEY_LENGTH } from './import-entries.ts';
-import { ImportKeys } from './import-keys.ts';
 
 function customerName(description: string) {
   return Type.Optional(Type.String({ description, maxLength: MAX_IMPORTED_KEY_LENGTH }));
@@ -41,12 +27,9 @@ function customerName(description: string) {
 const ImportedCustomer = Type.Object(
   {
     key: customerName('The literal API key, without escapes.'),
-    sha256: customerName(
-      'The SHA-256 of the key, in hexadecimal or Base64. It matches no request if the key ' +
-        'contains `=`, `,`, `%`, a space or a character outside ASCII.',
-    ),
+    sha256: customerName('The SHA-256 of the key, in hexadecimal or Base64.'),
     id: customerName('The ID of the customer, as a list shows it.'),
-    ...Patch.properties,
+    ...CustomerPatch.properties,
   },
   {
     ...closed,
@@ -54,7 +37,7 @@ const ImportedCustomer = Type.Object(
   },
 );
 
-const { label, plan, firstDay } = Customer.properties;
+const { label, plan, firstDay } = CustomerSchema.properties;
 const ImportedTeam = Type.Object(
   { name: Type.String({ maxLength: MAX_TEAM_NAME_LENGTH }), label, plan, firstDay },
   { ...closed, description: 'A missing field is kept.' },
@@ -115,7 +98,7 @@ const Imported = Type.Object({
 });
 
 /** Adds the route that checks, or checks and stores, a batch of teams and customers. */
-export function importRoutes(app: AdminApp, deps: AdminDeps): void {
+export function importRoutes(app: AdminApp, deps: AccountsDeps): void {
   const summary = `Add or change up to ${MAX_BATCH_ENTRIES} customers and teams, or check them`;
   const options = changeOptions('import batch', summary, ['customers'], Imported, {
     body: Batch,
@@ -124,59 +107,32 @@ export function importRoutes(app: AdminApp, deps: AdminDeps): void {
 
   app.post('/v1/customers/import', options, async (request) => {
     const { body } = request;
-    if (request.headers['if-match'] !== undefined) {
-      throw invalid('an import has no ETag', 'remove If-Match, or change each customer by itself');
-    }
-    const keys = new ImportKeys(body.customers ?? [], body.source, deps);
-    requireRecords(deps);
-    // An outdated record would make a change look unnecessary, or a removed key look new.
-    if (!(await deps.records.catchUp())) throw outdatedRecords();
+    const prepare = async () => {
+      const { teams, customers } = await checkEntries(body, operatorOf(request, deps), deps);
+      // Teams come first, so that no key is served without the plan of its team.
+      const steps = body.dryRun
+        ? []
+        : [changesOf(teams, 'teams'), changesOf(customers, 'customers')];
+      // Each save rewrites all records, so a save for each batch would take quadratic time.
+      return { teams, customers, steps, skipsSave: body.dryRun === true || body.more === true };
+    };
+    const { plan, saveWarnings } = await write(request, 'import', prepare, deps);
+    const results = {
+      teams: plan.teams.map(({ result }) => result),
+      customers: plan.customers.map(({ result }) => result),
+    };
+    // The results already have the warnings about records, so only a failed save is added.
+    if (!body.dryRun) return { ...results, warning: saveWarnings[0] };
 
-    const hasSource = body.source !== undefined;
-    const context = { request, keys, hasSource, teamNames: new Set<string>(), deps };
-    const teams = await checkAll(body.teams, (entry) => checkTeamEntry(entry, context), deps);
-    const customers = await checkAll(body.customers, (it) => checkCustomerEntry(it, context), deps);
-    const results = customers.map(({ result }) => result);
-    const growth = [...teams, ...customers].reduce((sum, entry) => sum + (entry.growth ?? 0), 0);
-    if (body.dryRun) {
-      const addedBytes = (body.addedBytes ?? 0) + growth;
-      deps.recordRoom.checkImport(addedBytes);
-      const preview = { teams: await previewTeams(teams, deps), customers: results };
-      return addedBytes === 0 ? preview : { ...preview, addedBytes };
-    }
-
-    const teamChanges = changesOf(teams, 'teams');
-    const customerChanges = changesOf(customers, 'customers');
-    // Teams come first, so that no key is served without the plan of its team.
-    const updated = await deps.recordRoom.runImport(growth, async () => [
-      ...(await storeTeamChanges(request, teamChanges, deps)),
-      ...(await storeChanges(request, customerChanges, deps)),
-    ]);
-    // The results already have the warnings about records, so only a failed save is reported.
-    await confirmChanges(request, updated, unsaved(deps));
-    const outcome = body.more ? {} : await logAndSave(deps, request.by, []);
-    const storedTeams = teams.map((team) =>
-      withFirstMonths(team, team.change && deps.records.teams.named(team.change.name), deps),
-    );
-    return { teams: storedTeams, customers: results, ...outcome };
+    const changes = [...plan.teams, ...plan.customers].flatMap(({ change }) => change ?? []);
+    const addedBytes = (body.addedBytes ?? 0) + deps.recordRoom.growthOfAll(changes);
+    deps.recordRoom.checkImport(addedBytes);
+    return addedBytes === 0 ? results : { ...results, addedBytes };
   });
 }
 
-/** Checks each entry. Requests are served in between. */
-async function checkAll<Entry, Change>(
-  entries: readonly Entry[] | undefined,
-  check: (entry: Entry) => CheckedEntry<Change>,
-  { clock }: AdminDeps,
-): Promise<CheckedEntry<Change>[]> {
-  const checked: CheckedEntry<Change>[] = [];
-  for await (const page of yieldingPages(clock, entries ?? [], RECORDS_PER_ITERATION)) {
-    checked.push(...page.map(check));
-  }
-  return checked;
-}
-
 /** @throws ProblemError 400 if an entry is invalid, or repeats the client of an earlier entry */
-function changesOf<Change>(checked: readonly CheckedEntry<Change>[], list: string): Change[] {
+function changesOf(checked: readonly CheckedEntry[], list: string): Change<RecordValue>[] {
   const clients = new Set<string | undefined>();
   for (const [i, { result }] of checked.entries()) {
     const repetition = clients.has(result.client) ? 'it is a duplicate (keep only one)' : undefined;
@@ -185,12 +141,4 @@ function changesOf<Change>(checked: readonly CheckedEntry<Change>[], list: strin
     clients.add(result.client);
   }
   return checked.flatMap(({ change }) => change ?? []);
-}
-
-/**
- * Returns dependencies that leave the save to the last batch, or to the data file's timer. Each
- * save rewrites all records, so a save for each batch would take quadratic time.
- */
-function unsaved(deps: AdminDeps): AdminDeps {
-  return { ...deps, saveRecords: async () => undefined };
 }

@@ -1,37 +1,38 @@
-/** Checks the entries of `PUT /v1/customers`, and names each invalid entry without its key. */
-
+/**
+ * `PUT /v1/customers`, which replaces many customers as a PUT of each would. It checks all entries
+ * before it stores one, and names each invalid entry without its key.
+ */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
+import type { FastifyRequest, FastifySchemaValidationError } from 'fastify';
+import { Type } from 'typebox';
+import type { AdminApp } from '../../admin/admin-server.ts';
+import { problems } from '../../admin/openapi-problems.ts';
 import { invalid } from '../../admin/problems.ts';
-import { yieldingPages } from '../../base/pages.ts';
+import { schemaProblemOf } from '../../admin/schema-errors.ts';
 import { printable } from '../../base/text/printable.ts';
 import { parseClient } from '../../customers/client-id.ts';
-import { comparableLabel } from '../../customers/records/labels.ts';
-import { NameIndex } from '../../customers/records/name-index.ts';
 import type { Customer } from '../../customers/records/record.ts';
-import type { RecordUpdate } from '../../customers/records/record-updates.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { hashText } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
-import { refuseLabelAsCustomer, requireLabels } from '../customers/label-checks.ts';
-import { RECORDS_PER_ITERATION } from '../record-api.ts';
-import { checkAccents, idOfClient } from '../record-checks.ts';
+import type { AccountsDeps } from '../accounts-deps.ts';
+import { operatorOf } from '../accounts-deps.ts';
+import type { CustomerChange } from '../customers/customer-rules.ts';
+import { CustomerSchema } from '../customers/customer-schema.ts';
+import { readName } from '../names/client-name.ts';
+import { boundedResponsesOf, changeOptions, closed, withOutcome } from '../route-options.ts';
+import { outcomeOf } from '../writes/outcome.ts';
+import { write } from '../writes/write.ts';
+import { batchOf, checkAll, checkedChange, orRefusal } from './import-batch.ts';
 import { membersOf } from './json-members.ts';
 
 /** The most entries in one import. */
-export const IMPORT_SIZE = 5_000;
+const IMPORT_SIZE = 5_000;
+
 /** An error quotes at most this many characters of a label, which may be too long to be valid. */
 const MAX_QUOTED_LABEL = 100;
-
-/** What an import needs in addition to the instance. */
-export interface ImportChecks {
-  /** Returns why a value does not have the schema of a customer, or undefined if it has. */
-  whyMalformed(value: unknown): Problem | undefined;
-  /** @throws ProblemError if the request may not give the customer this value */
-  checkScope(client: string, value: Customer): void;
-}
 
 /** One property of the object `customers`. */
 interface Entry {
@@ -44,80 +45,70 @@ interface Entry {
   readonly json: string;
 }
 
-/** The changes of an import, and the bytes that they add to the records. */
-export interface CheckedImport {
-  readonly updates: RecordUpdate<Customer>[];
-  readonly growth: number;
+// The pattern of `Type.Record` does not match a name with a line break, so its value would pass.
+const Customers = Type.Record(Type.String(), CustomerSchema, {
+  maxProperties: IMPORT_SIZE,
+  additionalProperties: CustomerSchema,
+});
+const Imported = withOutcome({ imported: Type.Integer() });
+
+/** Adds the route. */
+export function jsonImportRoutes(app: AdminApp, deps: AccountsDeps): void {
+  const summary = `Import up to ${IMPORT_SIZE} customers`;
+  const options = changeOptions('import customers', summary, ['customers'], Imported, {
+    body: Type.Object({ customers: Customers }, closed),
+    response: boundedResponsesOf(Imported),
+  });
+
+  // The schema stops at the first invalid entry, and its error contains the key of that entry.
+  app.put('/v1/customers', { ...options, attachValidation: true }, async (request) => {
+    const { validationError, bodyJson = '' } = request;
+    const [{ instancePath = '' } = {}] = validationError?.validation ?? [];
+    const isInEntry = instancePath.startsWith('/customers/');
+    if (validationError !== undefined && !isInEntry) throw validationError;
+
+    const entries = entriesOf(bodyJson);
+    const prepare = async () => ({ steps: [await changesOf(entries, request, deps)] });
+    const written = await write(request, 'bulkReplacement', prepare, deps);
+    return { imported: written.updated.length, ...(await outcomeOf(written, deps)) };
+  });
 }
 
-/**
- * Returns the changes of an import. Requests are served in between.
- * @param bodyJson the body of the request, whose only field is the object `customers`
- * @throws ProblemError with the status of the first invalid entry, and with all of them in `errors`
- */
-export async function checkImport(
-  bodyJson: string,
-  checks: ImportChecks,
-  deps: AdminDeps,
-): Promise<CheckedImport> {
-  const entries = entriesOf(bodyJson);
-  const problems = new Map<Entry, Problem>();
-  const checkEach = async (check: (entry: Entry) => void): Promise<void> => {
-    for await (const page of yieldingPages(deps.clock, entries, RECORDS_PER_ITERATION)) {
-      for (const entry of page) {
-        try {
-          if (!problems.has(entry)) check(entry);
-        } catch (error) {
-          if (!(error instanceof ProblemError)) throw error;
-          problems.set(entry, withName(entry, error.problem));
-        }
-      }
-    }
-  };
+/** @throws ProblemError with the status of the first invalid entry, and all of them in `errors` */
+async function changesOf(
+  entries: readonly Entry[],
+  request: FastifyRequest,
+  deps: AccountsDeps,
+): Promise<CustomerChange[]> {
+  const hasSchema = request.compileValidationSchema(CustomerSchema);
+  const operator = operatorOf(request, deps);
+  const nameOf = (entry: Entry) => readName('customer', entry.name, deps);
+  const batch = batchOf(entries, labelIn, (entry) => nameOf(entry).id);
 
-  const values = new Map<string, Customer>();
-  const clients = new Map<Entry, string>();
-  const labels = new NameIndex(comparableLabel, (client) => values.get(client)?.label);
-  const teams = new Set<string>();
-  let growth = 0;
-  await checkEach((entry) => {
-    const malformed = checks.whyMalformed(entry.value);
-    if (malformed !== undefined) throw new ProblemError(malformed);
+  const changes = new Map<string, CustomerChange>();
+  const add = (entry: Entry): void => {
+    if (!hasSchema(entry.value)) throw new ProblemError(entryProblemOf(hasSchema.errors));
+    const fields = entry.value as Customer;
+    refuseRepeatedField(entry.json, fields);
 
-    const value = entry.value as Customer;
-    refuseRepeatedField(entry.json, value);
-    const { client } = idOfClient('customer', entry.name, value, deps);
-    const earlier = values.get(client);
-    if (earlier !== undefined && !isDeepStrictEqual(earlier, value)) {
+    const name = nameOf(entry);
+    const change = checkedChange({ name, fields, mode: 'bulkReplacement', batch }, operator, deps);
+    const first = changes.get(name.id) ?? change;
+    if (first !== change && !isDeepStrictEqual(first.compute(), fields)) {
       throw invalid(
-        `the import names ${client} twice, with different values`,
+        `the import names ${name.id} twice, with different values`,
         'keep only one entry for its key',
       );
     }
-    checkAccents(value, deps, teams);
-    checks.checkScope(client, value);
-    if (earlier === undefined)
-      growth += deps.recordRoom.growthOf({ kind: 'customer', client }, value);
-    values.set(client, value);
-    clients.set(entry, client);
-    labels.add(client, value.label);
-  });
-  await checkEach((entry) => {
-    const client = clients.get(entry);
-    if (client !== undefined) refuseLabelAsCustomer(entry.name, client, deps, labels);
-  });
+    changes.set(name.id, first);
+  };
+  const problemsOf = (entry: Entry): Problem[] => {
+    const refusal = orRefusal(() => add(entry));
+    return refusal instanceof ProblemError ? [withName(entry, refusal.problem)] : [];
+  };
 
-  refuseIfAny(entries.flatMap((entry) => problems.get(entry) ?? []));
-  for (const { name } of entries) requireLabels(name, deps);
-
-  const updates = Array.from(
-    values,
-    ([client, value]): RecordUpdate<Customer> => ({
-      id: { kind: 'customer', client },
-      compute: () => value,
-    }),
-  );
-  return { updates, growth };
+  refuseIfAny((await checkAll(entries, problemsOf, deps.clock)).flat());
+  return [...changes.values()];
 }
 
 /**
@@ -145,6 +136,21 @@ function entriesOf(bodyJson: string): Entry[] {
   }));
 }
 
+/** The value may not have passed the schema, so the label can have any type. */
+function labelIn({ value }: Entry): unknown {
+  return (value as { readonly label?: unknown } | null)?.label;
+}
+
+/** Describes why the value of an entry does not have the schema of a customer. */
+function entryProblemOf(
+  errors: readonly FastifySchemaValidationError[] | null | undefined,
+): Problem {
+  const [error] = errors ?? [];
+  const subject = error?.instancePath.slice(1) || 'the value';
+  const detail = `${subject} ${error?.message ?? 'is invalid'}`;
+  return (error && schemaProblemOf(error, subject)) ?? { status: 400, detail };
+}
+
 /** @throws ProblemError 400 if the JSON of a customer gives one field different values */
 function refuseRepeatedField(json: string, customer: Customer): void {
   for (const field of membersOf(json)) {
@@ -154,9 +160,10 @@ function refuseRepeatedField(json: string, customer: Customer): void {
 }
 
 /** Puts the position, the label and the ID or the hash of an entry in front of its problem. */
-function withName({ position, name, value }: Entry, problem: Problem): Problem {
+function withName(entry: Entry, problem: Problem): Problem {
+  const { position, name } = entry;
   const id = parseClient(name);
-  const label = (value as { readonly label?: unknown } | null)?.label;
+  const label = labelIn(entry);
   // Some exports use the key as the label of a customer that has no name.
   const key = name.slice(name.indexOf('=') + 1).trim();
   const showsLabel = typeof label === 'string' && !label.includes(key);
@@ -165,8 +172,8 @@ function withName({ position, name, value }: Entry, problem: Problem): Problem {
     'value' in id ? id.value : hashText(escapeValue(name)),
   ];
 
-  const entry = `entry ${position} (${names.join(', ')})`;
-  return { ...problem, detail: printable(`${entry}: ${problem.detail}`) };
+  const subject = `entry ${position} (${names.join(', ')})`;
+  return { ...problem, detail: printable(`${subject}: ${problem.detail}`) };
 }
 
 /** @throws ProblemError with the first problem, and a line for each problem in `errors` */

@@ -7,12 +7,12 @@
  * down, so it does not keep the burst.
  */
 
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { TokenBucketPolicy } from '../../algorithms/token-bucket.ts';
 import { tokenBucket } from '../../algorithms/token-bucket.ts';
 import { customersOf } from '../../config/config.ts';
 import type { OverrideId, OverrideRecord } from '../../customers/records/record.ts';
 import type { Plan } from '../../limiter/compiling/plan.ts';
+import type { AccountState } from '../account-state.ts';
 import { ratesOfRecord } from './override-warnings.ts';
 
 /** An override as it is stored, with a warning if it cannot keep the burst of its key. */
@@ -30,7 +30,7 @@ export function withKeptBurst(
   { limit: name }: OverrideId,
   text: string,
   value: OverrideRecord,
-  { config, keys }: AdminDeps,
+  { config, keys }: AccountState,
 ): CompletedOverride {
   const unchanged = { value, warnings: [] };
   const limit = config().limits.get(name);

@@ -1,7 +1,7 @@
 /** The route of the admin API that lists the overrides of a limit, without their credentials. */
+
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { unknownLimit } from '../../admin/routes/limit-routes.ts';
 import { LimitName, Override } from '../../admin/schemas.ts';
@@ -10,7 +10,9 @@ import type { LimitConfig } from '../../config/config.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { isSecret, KeyReader } from '../../request/keys/key.ts';
 import { hashText } from '../../request/keys/key-hash.ts';
-import { PAGE_SIZE, PageEnd, PageQuery, requireRecords, routeOptions } from '../record-api.ts';
+import type { AccountsDeps } from '../accounts-deps.ts';
+import { PAGE_SIZE, PageEnd, PageQuery, routeOptions } from '../route-options.ts';
+import { requireRecords } from '../writes/latest-records.ts';
 
 const ListedOverride = Type.Object({
   key: Type.String({ description: 'The ID of the key, in which credentials are hashed.' }),
@@ -26,7 +28,7 @@ const ListedOverride = Type.Object({
 const Page = Type.Object({ overrides: Type.Array(ListedOverride), ...PageEnd.properties });
 
 /** Adds a list in pages. The first page also has the overrides from the configuration file. */
-export function addOverrideList(app: AdminApp, deps: AdminDeps): void {
+export function addOverrideList(app: AdminApp, deps: AccountsDeps): void {
   const options = routeOptions('list overrides', 'List the overrides of a limit', ['read'], Page, {
     params: Type.Object({ limit: LimitName }),
     querystring: PageQuery,
@@ -36,7 +38,7 @@ export function addOverrideList(app: AdminApp, deps: AdminDeps): void {
     const limit = deps.config().limits.get(params.limit);
     if (limit === undefined) throw new ProblemError(unknownLimit(params.limit, deps));
 
-    requireRecords(deps);
+    requireRecords(deps.records);
     const { after = '' } = query;
     const page = await deps.records.listOverrides(limit.name, after, PAGE_SIZE);
     const inFile = after === '' ? overridesInFile(limit) : [];

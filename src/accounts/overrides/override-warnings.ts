@@ -1,11 +1,9 @@
 /**
  * Warns of the two surprises of an override. It replaces all rates of its key, so `20/1s` in place
- * of `[10/1s, 1000/1mo]` also lifts the monthly quota. And it changes only one limit, so `1000/1m`
+ * of `[10/1s, 1000/1d]` also lifts the daily quota. And it changes only one limit, so `1000/1m`
  * for an API key still stops at the `300/1m` of a limit by IP address on the same route.
  */
 import { isDeepStrictEqual } from 'node:util';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
-import { invalid } from '../../admin/problems.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import type { Rate } from '../../base/vocabulary/rates.ts';
 import { boundedRates, formatRate, parseRate } from '../../base/vocabulary/rates.ts';
@@ -24,6 +22,7 @@ import type { PlanNumbers } from '../../limiter/compiling/plan.ts';
 import type { SenderPlans } from '../../limiter/plans/plan-selector.ts';
 import { hashLong } from '../../request/keys/key-hash.ts';
 import { escapeValue } from '../../request/keys/key-text.ts';
+import type { AccountState } from '../account-state.ts';
 
 /** The key that gets an override. */
 interface OverriddenKey {
@@ -38,34 +37,6 @@ interface OverriddenKey {
 /** Stands for an IP address that depends on the request. Only the override `*` matches it. */
 const ANY_ADDRESS = '';
 
-const MAY_BE_DENIED =
-  'this override has no effect if a pattern in the configuration file denies the key ' +
-  '(the hash of the key does not reveal that)';
-
-/**
- * Checks that a new override would not try to lift a denial in the configuration file.
- * @param text the key as the operator has written it, which may be a credential
- * @returns a warning if a hash leaves that open
- * @throws ProblemError 400 if the file denies the key
- */
-export function checkNotDenied(
-  limit: string,
-  text: string,
-  { deny }: OverrideRecord,
-  { keys }: AdminDeps,
-): string[] {
-  // An override that denies the key lifts nothing.
-  if (deny) return [];
-
-  const isDenied = keys().lookUp(limit, text, [])?.isDeniedByFile;
-  if (isDenied !== 'certainly') return isDenied === 'possibly' ? [MAY_BE_DENIED] : [];
-
-  throw invalid(
-    'an override in the configuration file denies this key, and the admin API cannot lift that',
-    'change or remove it in the overrides setting of the limit',
-  );
-}
-
 /**
  * Returns the warnings about a new override. They do not contain its key.
  * @param before the record that the override has replaced
@@ -74,30 +45,40 @@ export function overrideWarnings(
   { limit: name, key }: OverrideId,
   before: OverrideRecord | undefined,
   after: OverrideRecord,
-  deps: AdminDeps,
+  state: AccountState,
 ): string[] {
-  const config = deps.config();
+  const config = state.config();
   const limit = config.limits.get(name);
-  const lookup = deps.keys().lookUp(name, key, customersOf(config) ?? []);
+  const lookup = state.keys().lookUp(name, key, customersOf(config) ?? []);
   // A reload may just have removed the limit.
   if (limit === undefined || lookup === undefined) return [];
 
-  const teamOfOwner = ownerLookup(limit.key, deps.records)(key)?.team;
+  const teamOfOwner = ownerLookup(limit.key, state.records)(key)?.team;
   const overridden = { limit, key, teamOfOwner, senderPlans: lookup.senderPlans };
   const granted = { unlimited: after.unlimited === true, rates: ratesOfRecord(after, limit) };
 
-  // The new rates are compared with the lasting ones. An earlier temporary override is ignored,
-  // because the operator may be correcting it.
-  const isPermanent = before !== undefined && before.expires === undefined;
-  const lasting = isPermanent
-    ? [{ ...before, rates: ratesOfRecord(before, limit) }]
-    : lookup.withoutRecord.map(({ numbers }) => numbers);
-  const lastingRates = lasting.flatMap((numbers) => ratesOfPlan(numbers, limit));
-
+  const lastingRates = lastingRatesOf(limit, key, before, state).flat();
   return [
     ...droppedWindows(lastingRates, granted.rates),
-    ...limitsBeside(limit, config).flatMap((other) => lowerRate(other, overridden, granted, deps)),
+    ...limitsBeside(limit, config).flatMap((other) => lowerRate(other, overridden, granted, state)),
   ];
+}
+
+/**
+ * Returns the rates that a key has in the long run, with one list for each plan that it may have.
+ * A temporary override is ignored, because the operator may be correcting it.
+ */
+export function lastingRatesOf(
+  limit: LimitConfig,
+  key: string,
+  stored: OverrideRecord | undefined,
+  { keys, config }: AccountState,
+): (readonly Rate[])[] {
+  const isPermanent = stored !== undefined && stored.expires === undefined && !stored.deny;
+  if (isPermanent) return [ratesOfPlan({ ...stored, rates: ratesOfRecord(stored, limit) }, limit)];
+
+  const plans = keys().lookUp(limit.name, key, customersOf(config()) ?? [])?.withoutRecord ?? [];
+  return plans.map(({ numbers }) => ratesOfPlan(numbers, limit));
 }
 
 /** Returns one warning if the new rates lack a window of the earlier rates. */
@@ -121,12 +102,12 @@ function lowerRate(
   other: LimitConfig,
   overridden: OverriddenKey,
   granted: Exception,
-  deps: AdminDeps,
+  state: AccountState,
 ): string[] {
   const key = keyIn(other, overridden);
   if (key === undefined && !ignoresCustomers(other)) return [];
 
-  const lookup = deps.keys().lookUp(other.name, key ?? ANY_ADDRESS, [], overridden.senderPlans);
+  const lookup = state.keys().lookUp(other.name, key ?? ANY_ADDRESS, [], overridden.senderPlans);
   const lowerByPlan = (lookup?.candidates ?? []).map(({ numbers }) =>
     ratesOfPlan(numbers, other).find((rate) => allowsLess(rate, granted)),
   );

@@ -1,13 +1,14 @@
 /** Works out what the new key of a rotation inherits from the old key, and what it does not. */
 
-import type { AdminDeps } from '../../admin/admin-deps.ts';
+import { conflict } from '../../admin/problems.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { blockId, clientId, isReadFrom, writtenId } from '../../customers/client-id.ts';
 import type { Listing, OverrideId, OverrideRecord } from '../../customers/records/record.ts';
 import { blockedTeamOf } from '../../customers/team-blocks.ts';
-import { ProblemError } from '../../http/problems/problem-error.ts';
-import { PAGE_SIZE } from '../record-api.ts';
+import type { ProblemError } from '../../http/problems/problem-error.ts';
+import type { AccountState } from '../account-state.ts';
+import { PAGE_SIZE } from '../route-options.ts';
 
 /** The IDs of the two keys of a rotation. */
 export interface KeyPair {
@@ -42,23 +43,23 @@ const HOW_TO_CHOOSE =
 export async function inheritanceOf(
   keys: KeyPair,
   choice: BlockChoice | undefined,
-  deps: AdminDeps,
+  state: AccountState,
 ): Promise<Inheritance> {
   const overrides: CopiedOverride[] = [];
   const warnings: string[] = [];
-  for (const limit of deps.config().limits.values()) {
+  for (const limit of state.config().limits.values()) {
     if (!countsBy(limit, keys.oldKey)) continue;
 
-    const copies = await copyOverrides(limit, keys, deps);
+    const copies = await copyOverrides(limit, keys, state);
     overrides.push(...copies.overrides);
-    warnings.push(...copies.warnings, ...fileOverrideWarnings(limit, keys, deps));
+    warnings.push(...copies.warnings, ...fileOverrideWarnings(limit, keys, state));
   }
 
-  const block = deps.records.ofClient('block', keys.oldKey);
+  const block = state.records.ofClient('block', keys.oldKey);
   const hasDenial = overrides.some(({ value }) => value.deny);
-  checkChoice(keys, choice, { isBlocked: block !== undefined, hasDenial }, deps);
+  checkChoice(keys, choice, { isBlocked: block !== undefined, hasDenial }, state);
 
-  if (isExempt(keys.oldKey, deps) && !isExempt(keys.newKey, deps)) {
+  if (isExempt(keys.oldKey, state) && !isExempt(keys.newKey, state)) {
     warnings.push('the old key is exempt from all limits, and the new key is not');
   }
   if (choice === 'keep') return { block, overrides, warnings };
@@ -66,8 +67,8 @@ export async function inheritanceOf(
 }
 
 /** Returns the names of the limits in which the new key of a customer starts with a full quota. */
-export function restartedLimits(client: string, deps: AdminDeps): string[] {
-  const hasTeam = deps.records.customerEvenIfExpired(client)?.team !== undefined;
+export function restartedLimits(client: string, state: AccountState): string[] {
+  const hasTeam = state.records.customerEvenIfExpired(client)?.team !== undefined;
   const countsKey = ({ key }: LimitConfig): boolean =>
     key.some((sources) => {
       const used = sources.find((each) =>
@@ -76,15 +77,15 @@ export function restartedLimits(client: string, deps: AdminDeps): string[] {
       return used !== undefined && used.kind !== 'customer';
     });
 
-  const limits = [...deps.config().limits.values()];
+  const limits = [...state.config().limits.values()];
   return limits
     .filter((limit) => limit.rates.length > 0 && countsKey(limit))
     .map(({ name }) => name);
 }
 
 /** Returns whether a record or the `block` setting names this key itself. */
-export function hasBlock(client: string, deps: AdminDeps): boolean {
-  return deps.records.ofClient('block', client) !== undefined || isInBlockSetting(client, deps);
+export function hasBlock(client: string, state: AccountState): boolean {
+  return state.records.ofClient('block', client) !== undefined || isInBlockSetting(client, state);
 }
 
 /**
@@ -95,55 +96,51 @@ function checkChoice(
   { oldKey, newKey }: KeyPair,
   choice: BlockChoice | undefined,
   { isBlocked, hasDenial }: { readonly isBlocked: boolean; readonly hasDenial: boolean },
-  deps: AdminDeps,
+  state: AccountState,
 ): void {
-  const isInFile = isShutOutByFile(oldKey, deps);
+  const isInFile = isShutOutByFile(oldKey, state);
   const isKeyShutOut = isBlocked || hasDenial || isInFile;
-  const team = blockedTeamOf(oldKey, deps.records, deps.config());
+  const team = blockedTeamOf(oldKey, state.records, state.config());
   if (!isKeyShutOut && team === undefined) return;
 
   if (!isKeyShutOut && choice !== 'keep') {
-    throw conflict(
+    throw refusal(
       `the whole team is blocked (${team}), and a rotation does not lift that`,
       'unblock the team first, or send block: keep (--keep-block)',
     );
   }
   if (choice === undefined) {
-    throw conflict(
+    throw refusal(
       'the key is blocked or denied, so say whether that carries over to the new key',
       HOW_TO_CHOOSE,
     );
   }
-  if (choice === 'keep' && isInFile && !isBlocked && !isShutOutByFile(newKey, deps)) {
-    throw conflict(
+  if (choice === 'keep' && isInFile && !isBlocked && !isShutOutByFile(newKey, state)) {
+    throw refusal(
       'the configuration file blocks or denies the key, and a rotation cannot copy that',
       'block the customer with sluice block too, and repeat the rotation',
     );
   }
 }
 
-function conflict(cause: string, hint: string): ProblemError {
-  return new ProblemError({ status: 409, detail: `nothing was changed: ${cause}`, hint });
-}
-
-function isShutOutByFile(client: string, deps: AdminDeps): boolean {
+function isShutOutByFile(client: string, state: AccountState): boolean {
   const denies = (limit: LimitConfig): boolean => {
-    if (limit.key.length > 1) return fileOverridesOf(limit, client, deps).some(({ deny }) => deny);
-    return deps.keys().lookUp(limit.name, writtenId(client), [])?.isDeniedByFile === 'certainly';
+    if (limit.key.length > 1) return fileOverridesOf(limit, client, state).some(({ deny }) => deny);
+    return state.keys().lookUp(limit.name, writtenId(client), [])?.isDeniedByFile === 'certainly';
   };
-  const limits = deps.config().limits.values();
+  const limits = state.config().limits.values();
   return (
-    isInBlockSetting(client, deps) || limits.some((each) => countsBy(each, client) && denies(each))
+    isInBlockSetting(client, state) || limits.some((each) => countsBy(each, client) && denies(each))
   );
 }
 
-function isInBlockSetting(client: string, deps: AdminDeps): boolean {
-  return deps.config().block.some((each) => blockId(each) === client);
+function isInBlockSetting(client: string, state: AccountState): boolean {
+  return state.config().block.some((each) => blockId(each) === client);
 }
 
-function isExempt(client: string, deps: AdminDeps): boolean {
-  const isInFile = deps.config().exempt.some((each) => clientId(each) === client);
-  return isInFile || deps.records.ofClient('exemption', client) !== undefined;
+function isExempt(client: string, state: AccountState): boolean {
+  const isInFile = state.config().exempt.some((each) => clientId(each) === client);
+  return isInFile || state.records.ofClient('exemption', client) !== undefined;
 }
 
 /** Returns whether some part of a limit's key can be this client. */
@@ -155,12 +152,12 @@ function countsBy({ key }: LimitConfig, client: string): boolean {
 async function copyOverrides(
   limit: LimitConfig,
   { oldKey, newKey }: KeyPair,
-  deps: AdminDeps,
+  state: AccountState,
 ): Promise<Pick<Inheritance, 'overrides' | 'warnings'>> {
   const overrides: CopiedOverride[] = [];
   const warnings = new Set<string>();
-  for await (const key of overriddenKeysOf(limit, oldKey, deps)) {
-    const value = deps.records.overrideOf(limit.name, key);
+  for await (const key of overriddenKeysOf(limit, oldKey, state)) {
+    const value = state.records.overrideOf(limit.name, key);
     if (value === undefined) continue;
     if (limit.key.length > 1 && HASHED.test(key)) {
       warnings.add(
@@ -170,11 +167,11 @@ async function copyOverrides(
       continue;
     }
 
-    const part = partNaming(oldKey, key, limit, deps);
+    const part = partNaming(oldKey, key, limit, state);
     if (part === undefined) continue;
 
     const isCounted = limit.key[part]?.some((source) => isReadFrom(newKey, source));
-    const id = deps.recordId(limit.name, withPart(key, part, newKey));
+    const id = state.recordId(limit.name, withPart(key, part, newKey));
     if (isCounted && id !== undefined) overrides.push({ id, value });
     else
       warnings.add(`the limit "${limit.name}" does not count the new key, so it has no override`);
@@ -186,7 +183,7 @@ async function copyOverrides(
 async function* overriddenKeysOf(
   { name, key }: LimitConfig,
   client: string,
-  { records, recordId }: AdminDeps,
+  { records, recordId }: AccountState,
 ): AsyncGenerator<string> {
   if (key.length === 1) {
     const id = recordId(name, writtenId(client));
@@ -203,8 +200,8 @@ async function* overriddenKeysOf(
 }
 
 /** Warns if the configuration file has an override for the old key, and none for the new key. */
-function fileOverrideWarnings(limit: LimitConfig, keys: KeyPair, deps: AdminDeps): string[] {
-  const hasOverride = (client: string): boolean => fileOverridesOf(limit, client, deps).length > 0;
+function fileOverrideWarnings(limit: LimitConfig, keys: KeyPair, state: AccountState): string[] {
+  const hasOverride = (client: string): boolean => fileOverridesOf(limit, client, state).length > 0;
   if (!hasOverride(keys.oldKey) || hasOverride(keys.newKey)) return [];
 
   return [
@@ -217,13 +214,13 @@ function fileOverrideWarnings(limit: LimitConfig, keys: KeyPair, deps: AdminDeps
 function fileOverridesOf(
   limit: LimitConfig,
   client: string,
-  deps: AdminDeps,
+  state: AccountState,
 ): LimitConfig['overrides'] {
   // Only a hash of the key is known, so patterns cannot be tried. The hash itself is cheap to find.
   const value = client.slice(client.indexOf('=') + 1);
   return limit.overrides.filter(({ key }) => {
-    const id = deps.recordId(limit.name, key);
-    return id?.key.includes(value) && partNaming(client, id.key, limit, deps) !== undefined;
+    const id = state.recordId(limit.name, key);
+    return id?.key.includes(value) && partNaming(client, id.key, limit, state) !== undefined;
   });
 }
 
@@ -232,7 +229,7 @@ function partNaming(
   client: string,
   key: string,
   limit: LimitConfig,
-  { recordId }: AdminDeps,
+  { recordId }: AccountState,
 ): number | undefined {
   const position = limit.key.findIndex(
     (sources, part) =>
@@ -246,4 +243,8 @@ function partNaming(
 function withPart(key: string, position: number, client: string): string {
   const parts = key.split(',').map((text, i) => (i === position ? writtenId(client) : text));
   return parts.join(',');
+}
+
+function refusal(cause: string, hint: string): ProblemError {
+  return conflict(`nothing was changed: ${cause}`, hint);
 }

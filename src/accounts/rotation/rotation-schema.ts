@@ -2,7 +2,7 @@
 import { Type } from 'typebox';
 
 /** What has become of a key that was rotated. */
-export const Rotation = Type.Object(
+export const RotationSchema = Type.Object(
   {
     successor: Type.String({ description: 'The ID of the new key.' }),
     endsAt: Type.String({ format: 'date-time', description: 'The end of the grace period.' }),
@@ -14,4 +14,4 @@ export const Rotation = Type.Object(
 );
 
 /** The field `rotation` of a customer, which only a rotated key has. */
-export const RotationState = Type.Optional(Rotation);
+export const RotationState = Type.Optional(RotationSchema);

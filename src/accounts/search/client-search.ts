@@ -1,12 +1,12 @@
 /**
- * Searches for clients by a label, a plain key, a hash or an IP address. `candidates.ts` lists whom
- * the text may mean. A candidate matches only if it has a record, a counter, a ban or an override,
+ * Searches for clients by a label, a plain key, a hash or an IP address. `names/resolve-name.ts`
+ * lists whom the text may mean.
+ *
+ * A candidate matches only if it has a record, a counter, a ban or an override,
  * or is a team or a top key. Any mistyped text would otherwise look like a client with a full
  * quota. `selection.ts` then decides which of the matches is meant.
  */
-
 import assert from 'node:assert/strict';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { definedFields } from '../../admin/json-values.ts';
 import { reasonOf, StoreError } from '../../base/errors.ts';
 import { yieldingPages } from '../../base/pages.ts';
@@ -26,9 +26,11 @@ import {
 } from '../../customers/rotations.ts';
 import { teamIdOf } from '../../customers/team-blocks.ts';
 import { KeyReader } from '../../request/keys/key.ts';
+import type { AccountsDeps } from '../accounts-deps.ts';
+import type { Candidate, LabelOptions } from '../names/resolve-name.ts';
+import { resolveName } from '../names/resolve-name.ts';
 import { whyTeamIsRequired } from '../writes/record-warnings.ts';
-import type { Candidate } from './candidates.ts';
-import { keyCandidate, labelCandidates, namedCandidate, valueCandidates } from './candidates.ts';
+import { keyCandidate, partOfLabelCandidates } from './candidates.ts';
 import type { ClientKey } from './client-key.ts';
 import { keyOfClient } from './client-key.ts';
 import { combinedCandidates, mayEndWithSecret } from './combined-candidates.ts';
@@ -38,6 +40,8 @@ import { certainMatch, overridePathOf, whyNone, whyNotChangeable } from './selec
 import { hashPrefixIn, recordsWithHash } from './short-hashes.ts';
 
 const EXACT = { exact: true };
+/** One more label than a result lists shows that the result is truncated. */
+const LABELS: LabelOptions = { precision: 'lenient', among: 'current', max: MAX_MATCHES + 1 };
 
 /** Matches what `sluice top` can print after a source: notes, more parts, or a name that is cut. */
 const MORE_THAN_AN_ID = /[ ,]|\.\.\.$/;
@@ -75,7 +79,7 @@ type History = Pick<SearchMatch, 'denials' | 'denialsUnknown'>;
 
 /** One search. It uses no quota, and its result contains no credential. */
 export class ClientSearch {
-  readonly #deps: AdminDeps;
+  readonly #deps: AccountsDeps;
   readonly #topKeys: TopKeySearch;
   readonly #until: string | undefined;
   readonly #config: Config;
@@ -89,7 +93,7 @@ export class ClientSearch {
   /** The top keys that the text means, as `limit key`. They exist, even without a counter. */
   readonly #inTop = new Set<string>();
 
-  constructor(deps: AdminDeps, topKeys: TopKeySearch, { limit, until }: SearchOptions) {
+  constructor(deps: AccountsDeps, topKeys: TopKeySearch, { limit, until }: SearchOptions) {
     this.#deps = deps;
     this.#topKeys = topKeys;
     this.#until = until;
@@ -108,11 +112,11 @@ export class ClientSearch {
   /** Returns the clients that match a text, which must not be empty. */
   async find(text: string): Promise<SearchResult> {
     const { records } = this.#deps;
-    const named = namedCandidate(text, this.#config);
-    // An ID must select one client. A plain address, however, can also be a label or a value.
+    const { named, byValue, byLabel: whole } = resolveName(text, LABELS, this.#deps);
     const isId = named !== undefined && text.includes('=');
-    const byValue = isId ? [] : valueCandidates(text, this.#config, records);
-    const byLabel = isId ? [] : await labelCandidates(text, this.#deps);
+    const parts = isId ? [] : await partOfLabelCandidates(text, whole, this.#deps);
+    const byLabel = [...whole, ...parts];
+
     // An ID or a hash is not compared with the top keys, because a client could send a key that is
     // shown like the ID of another client.
     const skipsTopKeys = named ? !MORE_THAN_AN_ID.test(text) : HASHED.test(text);
@@ -160,7 +164,7 @@ export class ClientSearch {
     const prefix = hashPrefixIn(text);
     if (prefix === undefined) return [];
 
-    const recorded = await recordsWithHash(prefix, this.#config, this.#deps);
+    const recorded = await recordsWithHash(prefix, this.#deps);
     const inTop = await this.#topCandidates(await this.#topKeys.withHash(prefix));
     const candidates = distinct([...recorded, ...inTop]).slice(0, MAX_MATCHES + 1);
     const described = await Promise.all(
@@ -178,14 +182,14 @@ export class ClientSearch {
     assert(limit !== undefined, 'the route has checked the limit');
 
     const reader = KeyReader.ofLimit(limit);
-    const named = namedCandidate(text, this.#config);
-    const meant = named ? [named] : valueCandidates(text, this.#config, this.#deps.records);
+    const { named, byValue } = resolveName(text, LABELS, this.#deps);
+    const meant = named ? [named] : byValue;
     const combined = combinedCandidates(text, [limit], this.#config, this.#deps.records);
     const plain = [...combined, ...meant]
       .map((candidate) => this.#keyOf(candidate, limit))
       .find((each) => each !== undefined && reader.idOf(each.text) === key);
 
-    const candidate = keyCandidate(key, limit, this.#config);
+    const candidate = keyCandidate(key, limit, this.#deps);
     const state = await this.#stateOf(limit, plain ?? { text: key });
     const match = withStates(this.#listed(candidate), [state]);
     // A network by which the limit counts has many clients, which must not be blocked by mistake.
@@ -228,7 +232,7 @@ export class ClientSearch {
       for (const limit of page) {
         for (const key of select(limit.name)) {
           this.#inTop.add(`${limit.name} ${key}`);
-          candidates.push(keyCandidate(key, limit, this.#config));
+          candidates.push(keyCandidate(key, limit, this.#deps));
         }
       }
     }

@@ -17,7 +17,7 @@ import { hasRecord, isKnownTeam } from '../../customers/known-clients.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { keysMeantBy } from '../../limiter/inspection/key-admin.ts';
 import { isSecret, KeyReader } from '../../request/keys/key.ts';
-import type { Candidate } from './candidates.ts';
+import type { Candidate } from '../names/resolve-name.ts';
 
 /** A key of one limit. Unlike other IDs, its ID can contain a credential. */
 export interface CombinedCandidate extends Candidate {

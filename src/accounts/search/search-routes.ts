@@ -1,13 +1,13 @@
 /** The route of the admin API that finds a client. It is a POST, because logs record URLs. */
 
 import { Type } from 'typebox';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { problems } from '../../admin/openapi-problems.ts';
 import { invalid } from '../../admin/problems.ts';
 import { unknownLimit } from '../../admin/routes/limit-routes.ts';
 import { LimitName } from '../../admin/schemas.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
+import type { AccountsDeps } from '../accounts-deps.ts';
 import type { TopKeySearch } from './client-search.ts';
 import { ClientSearch } from './client-search.ts';
 import { SearchResultSchema } from './search-schema.ts';
@@ -41,7 +41,7 @@ const Search = Type.Object(
 );
 
 /** Adds `POST /v1/search`. */
-export function searchRoutes(app: AdminApp, deps: AdminDeps, topKeys: TopKeySearch): void {
+export function searchRoutes(app: AdminApp, deps: AccountsDeps, topKeys: TopKeySearch): void {
   app.post(
     '/v1/search',
     {

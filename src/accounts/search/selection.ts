@@ -5,11 +5,14 @@
  * Anybody can send any text as an API key, so a key never wins over the label of a customer. A
  * label does not win over a key either, because the operator may mean the key.
  */
+
+import { isUnexplainedText } from '../../admin/bare-values.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { formatPart, formatSource, identifiesClient } from '../../config/keys/key-sources.ts';
 import type { OverrideRecord } from '../../customers/records/record.ts';
 import { TEAM_TAG, teamId } from '../../customers/records/team-id.ts';
 import type { PlanLookup } from '../../limiter/plans/plan-selector.ts';
+import { isSecret } from '../../request/keys/key.ts';
 import type { SearchMatch } from './search-schema.ts';
 import { MAX_MATCHES } from './search-schema.ts';
 
@@ -126,12 +129,16 @@ export function whyNotChangeable(
 
 /**
  * Returns the path of the override of a key in the admin API. That API would refuse a `*` as a
- * pattern, and a value without its source if the value is also the label of a customer.
+ * pattern, and a value without its source if the value could be a label or an API key.
  */
 export function overridePathOf(limit: LimitConfig, id: string): string {
   const parts = id.split(',').map((text, i) => {
-    const source = limit.key[i]?.[0];
-    const needsSource = source !== undefined && identifiesClient(source) && !text.includes('=');
+    const sources = limit.key[i] ?? [];
+    const [source] = sources;
+    if (source === undefined || text.includes('=')) return text;
+
+    const mayBeApiKey = sources.some(isSecret) && isUnexplainedText(text, sources);
+    const needsSource = identifiesClient(source) || mayBeApiKey;
     return needsSource ? `${formatSource(source)}=${text}` : text;
   });
   const key = parts.join(',').replaceAll('*', '%2A');

@@ -3,12 +3,11 @@
  * be searched by the start of a key, so only the top keys and the records are compared.
  */
 
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { yieldingPages } from '../../base/pages.ts';
-import type { Config } from '../../config/config.ts';
 import type { Records } from '../../customers/records/records.ts';
-import type { Candidate } from './candidates.ts';
-import { namedCandidate } from './candidates.ts';
+import type { AccountState } from '../account-state.ts';
+import type { Candidate } from '../names/resolve-name.ts';
+import { namedCandidate } from '../names/resolve-name.ts';
 import { MAX_MATCHES } from './search-schema.ts';
 
 /** The IDs that are compared in one iteration of the event loop. */
@@ -28,15 +27,12 @@ export function hashPrefixIn(text: string): string | undefined {
 }
 
 /** Returns the clients that have a record and such a hash, at most one more than a search lists. */
-export async function recordsWithHash(
-  prefix: string,
-  config: Config,
-  { records, clock }: AdminDeps,
-): Promise<Candidate[]> {
+export async function recordsWithHash(prefix: string, state: AccountState): Promise<Candidate[]> {
+  const { records, clock } = state;
   const found: Candidate[] = [];
   for await (const page of yieldingPages(clock, recordedIds(records), IDS_PER_ITERATION)) {
     const ids = page.filter((id) => id.includes(prefix));
-    found.push(...ids.flatMap((id) => namedCandidate(id, config) ?? []));
+    found.push(...ids.flatMap((id) => namedCandidate(id, state) ?? []));
     if (found.length > MAX_MATCHES) break;
   }
   return found;

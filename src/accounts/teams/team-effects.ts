@@ -2,13 +2,13 @@
 
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { Period } from '../../base/calendar.ts';
 import { DEFAULT_CALENDAR } from '../../base/calendar.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import type { Team } from '../../customers/records/record.ts';
 import { teamMonthAt, usesFirstDayOfTeam } from '../../limiter/plans/team-months.ts';
-import { PAGE_SIZE } from '../record-api.ts';
+import type { AccountState } from '../account-state.ts';
+import { PAGE_SIZE } from '../route-options.ts';
 
 const Time = Type.String({ format: 'date-time' });
 
@@ -41,17 +41,17 @@ export const TeamEffects = Type.Object({
 /** Returns the effects of a team's stored value. Requests are served in between. */
 export async function effectsOfTeam(
   team: Team,
-  deps: AdminDeps,
+  state: AccountState,
 ): Promise<Static<typeof TeamEffects>> {
   let keys = 0;
   const ownPlans: Static<typeof OwnPlan>[] = [];
-  await deps.records.teams.visitKeys([team.name], (client, { label, plan }) => {
+  await state.records.teams.visitKeys([team.name], (client, { label, plan }) => {
     keys++;
     if (plan === undefined || ownPlans.length === PAGE_SIZE) return;
     ownPlans.push({ client, ...(label !== undefined && { label }), plan });
   });
 
-  const firstMonths = firstMonthsOfTeam(team, deps);
+  const firstMonths = firstMonthsOfTeam(team, state);
   return {
     keys,
     ...(ownPlans.length > 0 && { ownPlans }),
@@ -60,10 +60,10 @@ export async function effectsOfTeam(
 }
 
 /** Returns the first month in each limit in which the team's billing day has not begun yet. */
-export function firstMonthsOfTeam(team: Team, deps: AdminDeps): Static<typeof FirstMonth>[] {
-  const limits = [...deps.config().limits.values()].filter(usesFirstDayOfTeam);
+export function firstMonthsOfTeam(team: Team, state: AccountState): Static<typeof FirstMonth>[] {
+  const limits = [...state.config().limits.values()].filter(usesFirstDayOfTeam);
   return limits.flatMap((limit) => {
-    const month = firstMonthOfNewDay(team, limit, deps.clock.now());
+    const month = firstMonthOfNewDay(team, limit, state.clock.now());
     if (month === undefined) return [];
     const from = new Date(month.start).toISOString();
     return { limit: limit.name, from, to: new Date(month.end).toISOString() };

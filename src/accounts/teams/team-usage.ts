@@ -1,6 +1,5 @@
 /** Finds out whether teams have usage, which decides when a new billing day can begin. */
 
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { DEFAULT_CALENDAR, periodAt } from '../../base/calendar.ts';
 import { PeerError, StoreError } from '../../base/errors.ts';
 import { yieldingPages } from '../../base/pages.ts';
@@ -10,6 +9,7 @@ import { teamId, teamKey } from '../../customers/records/team-id.ts';
 import type { BillingDays, TeamMonth } from '../../limiter/plans/team-months.ts';
 import { teamMonthAt, usesFirstDayOfTeam } from '../../limiter/plans/team-months.ts';
 import { totalName } from '../../limiter/plans/usage-periods.ts';
+import type { AccountState } from '../account-state.ts';
 
 /** The latest month in which a team may have usage, in any limit that uses its billing day. */
 export type LatestUsage = 'current' | 'earlier' | 'none';
@@ -28,16 +28,16 @@ const TEAMS_PER_PAGE = 100;
 /** Returns the latest usage of each team, by its name. */
 export async function latestUsageOf(
   teams: readonly BilledTeam[],
-  deps: AdminDeps,
+  state: AccountState,
 ): Promise<Map<string, LatestUsage>> {
   const latest = new Map<string, LatestUsage>(teams.map(({ name }) => [name, 'none']));
-  for (const limit of deps.config().limits.values().filter(usesFirstDayOfTeam)) {
+  for (const limit of state.config().limits.values().filter(usesFirstDayOfTeam)) {
     // Nearly all teams of an import have the same days, and time zones are slow.
     for (const group of Map.groupBy(teams, ({ days }) => JSON.stringify(days)).values()) {
-      const months = keptMonthsOf(group[0]?.days ?? {}, limit, deps.clock.now());
-      for await (const page of yieldingPages(deps.clock, group, TEAMS_PER_PAGE)) {
+      const months = keptMonthsOf(group[0]?.days ?? {}, limit, state.clock.now());
+      for await (const page of yieldingPages(state.clock, group, TEAMS_PER_PAGE)) {
         const names = page.map(({ name }) => name);
-        for (const [name, usage] of await usageIn(limit, names, months, deps)) {
+        for (const [name, usage] of await usageIn(limit, names, months, state)) {
           if (latest.get(name) !== 'current') latest.set(name, usage);
         }
       }
@@ -67,9 +67,9 @@ async function usageIn(
   limit: LimitConfig,
   names: readonly string[],
   months: readonly string[],
-  deps: AdminDeps,
+  state: AccountState,
 ): Promise<Map<string, LatestUsage>> {
-  const withKeys = names.filter((name) => deps.records.teams.hasKeys(name));
+  const withKeys = names.filter((name) => state.records.teams.hasKeys(name));
   const assumed = new Map(withKeys.map((name) => [name, 'current'] as const));
   // The counters of a key with several parts cannot be found by one part.
   if (limit.key.length > 1) return assumed;
@@ -77,7 +77,7 @@ async function usageIn(
   const found = new Map<string, LatestUsage>();
   try {
     for (const [age, month] of [...months.entries()].reverse()) {
-      const stored = await deps.storedUsage?.search(
+      const stored = await state.storedUsage?.search(
         month,
         names.map((name) => keyOf(name, limit)),
       );
@@ -88,7 +88,7 @@ async function usageIn(
 
     // Usage reaches Redis a second after its counter, and never without Redis.
     const readCounters = async (name: string): Promise<void> => {
-      const counters = await deps.keys().peek(limit.name, keyOf(name, limit), [], { exact: true });
+      const counters = await state.keys().peek(limit.name, keyOf(name, limit), [], { exact: true });
       if (counters?.some(({ present }) => present)) found.set(name, 'current');
     };
     await Promise.all(names.map(readCounters));

@@ -5,73 +5,52 @@
  * or is purged after it has expired, because it can then be registered again without the team.
  */
 
-import type { AdminDeps } from '../../admin/admin-deps.ts';
-import type { ScopedRequest } from '../../admin/guard.ts';
-import { hasScope, requireScope } from '../../admin/guard.ts';
 import { writtenId } from '../../customers/client-id.ts';
-import type { Customer, RecordValue } from '../../customers/records/record.ts';
-import type { RecordUpdate } from '../../customers/records/record-updates.ts';
+import type { Customer, RecordId, RecordValue } from '../../customers/records/record.ts';
+import type { Records } from '../../customers/records/records.ts';
 import { isLonger } from '../../customers/records/revocation-rules.ts';
-import { blockedTeamOf, teamIdOf } from '../../customers/team-blocks.ts';
-import { outdatedRecords } from '../record-api.ts';
-
-/**
- * Returns updates that refuse to take a key out of a blocked team, unless the token may do that.
- * Their `compute` throws as {@link requireScopeToLeaveTeam} does, or a 503 if a key changes its
- * team while this instance may lack blocks.
- */
-export async function guardBlockedTeams<Value extends RecordValue>(
-  request: ScopedRequest,
-  updates: readonly RecordUpdate<Value>[],
-  deps: AdminDeps,
-): Promise<readonly RecordUpdate<Value>[]> {
-  if (hasScope(request, ['block'])) return updates;
-
-  const { records } = deps;
-  const mayLeaveTeam = ({ id, fields = ['team'] }: RecordUpdate<Value>): boolean =>
-    id.kind === 'customer' &&
-    (fields.includes('team') || fields.includes('expires')) &&
-    teamIdOf(id.client, records) !== undefined;
-  // Another instance may just have blocked the team.
-  const isUpToDate = !updates.some(mayLeaveTeam) || (await records.catchUp());
-
-  return updates.map((update) => {
-    const { id } = update;
-    if (id.kind !== 'customer') return update;
-
-    const compute = (current: Value | undefined): Value | null => {
-      const after: Customer | null = update.compute(current);
-      requireScopeToLeaveTeam(request, id.client, after, deps);
-
-      // A removal goes ahead, because it may be the revocation of a leaked key.
-      const team = records.customerEvenIfExpired(id.client)?.team;
-      const isMove = team !== undefined && after !== null && after.team !== team;
-      if (isMove && (!isUpToDate || records.awaitsFirstSync)) throw outdatedRecords();
-      return after as Value | null;
-    };
-    return { ...update, compute };
-  });
-}
+import { blockedTeamOf } from '../../customers/team-blocks.ts';
+import type { AccountState, Operator } from '../account-state.ts';
+import type { Change } from './change.ts';
+import type { Need } from './latest-records.ts';
 
 /**
  * Checks the new value of a customer by the blocks that this instance knows.
  *
- * @param after the new value, or null if the customer is removed
+ * @param after the new value, or null if the record is removed
  * @throws ProblemError 403 if the key would leave a blocked team, and the token lacks `block`
  */
 export function requireScopeToLeaveTeam(
-  request: ScopedRequest,
-  client: string,
+  id: RecordId,
   after: Customer | null,
-  { records, config, logger }: AdminDeps,
+  operator: Operator,
+  { records, config }: AccountState,
 ): void {
-  const before = records.customerEvenIfExpired(client);
+  if (id.kind !== 'customer') return;
+  const before = records.customerEvenIfExpired(id.client);
   if (before === undefined) return;
 
   const stays = after !== null && after.team === before.team && !isLonger(before, after);
-  const team = stays ? undefined : blockedTeamOf(client, records, config());
+  const team = stays ? undefined : blockedTeamOf(id.client, records, config());
   if (team === undefined) return;
 
-  const because = `${writtenId(client)} would leave the blocked team ${writtenId(team)}`;
-  requireScope(request, ['block'], logger, because);
+  const because = `${writtenId(id.client)} would leave the blocked team ${writtenId(team)}`;
+  operator.require('block', because);
+}
+
+/** Returns how much a change depends on a block of its team that another instance has just made. */
+export function needOfBlockedTeams(
+  { id, fields = ['team'] }: Change<RecordValue>,
+  after: Customer | null,
+  operator: Operator,
+  records: Records,
+): Need {
+  if (id.kind !== 'customer' || operator.may(['block'])) return 'ifRefused';
+
+  const team = records.customerEvenIfExpired(id.client)?.team;
+  const mayLeave = team !== undefined && (fields.includes('team') || fields.includes('expires'));
+  if (!mayLeave) return 'ifRefused';
+
+  // A removal passes without the latest blocks, because it may be the revocation of a leaked key.
+  return after === null || after.team === team ? 'ifPossible' : 'always';
 }

@@ -8,15 +8,17 @@
  *
  * A request whose connection is late too, as through a proxy, looks new. Only `If-Match` stops it.
  */
-
 import assert from 'node:assert/strict';
 import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
+import { RedirectError } from '../../admin/problems.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { RecordVersion } from '../../customers/records/record-format.ts';
 import { parseRecordId } from '../../customers/records/record-format.ts';
+import type { UpdateCaller } from '../../customers/records/record-updates.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { isRevocation } from '../../customers/records/revocation-rules.ts';
+import type { ProblemError } from '../../http/problems/problem-error.ts';
 
 declare module 'fastify' {
   interface FastifyInstance {
@@ -61,9 +63,25 @@ export class LateRequests {
     });
   }
 
-  /** Returns when a connection was accepted, on the monotonic clock. */
-  acceptedAt(socket: Socket): number {
-    return this.#startOf(socket).at;
+  /**
+   * Describes the sender of a request for `Records.update`, which then sends nothing after the
+   * sender has disconnected, and rejects with a 307 if the request may be late.
+   *
+   * After a pause of the network or of this process, a request can arrive together with the
+   * disconnect of a caller that gave up long ago. Node.js reads that disconnect only in the next
+   * iteration of the event loop, so this method waits until that iteration has ended.
+   */
+  async callerOf({ socket, url }: { socket: Socket; url: string }): Promise<UpdateCaller> {
+    const clock = this.#clock;
+    await new Promise<void>((resolve) => clock.endOfIteration(() => clock.endOfIteration(resolve)));
+
+    return {
+      isAbandoned: () => socket.readableEnded || socket.destroyed,
+      requestedAt: this.#startOf(socket).at,
+      beforeEndOf: async (revocation) => {
+        if (await this.isRevokedSince(socket, revocation)) throw sendAgain(url);
+      },
+    };
   }
 
   /**
@@ -90,4 +108,22 @@ export class LateRequests {
     assert.ok(start !== undefined, 'a request belongs to a connection of this server');
     return start;
   }
+}
+
+/**
+ * Creates the response to a request that may be late. It is a redirect to the same URL, because a
+ * pool may have opened the connection in advance. Its HTTP client then repeats the request without
+ * an error, whereas a caller that has given up repeats nothing.
+ */
+function sendAgain(url: string): ProblemError {
+  // A relative reference also works behind a proxy that adds a prefix. It needs a path, because
+  // Java resolves a bare query by RFC 2396, which drops the last segment.
+  const lastSegmentAndQuery = url.replace(/^[^?]*\//, '');
+  return new RedirectError(`./${lastSegmentAndQuery}`, {
+    status: 307,
+    detail:
+      'the request was stopped, because it would undo a block or a removal that is newer than ' +
+      'its connection',
+    hint: 'if the change is still right, send it again on a new connection',
+  });
 }

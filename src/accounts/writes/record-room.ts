@@ -6,7 +6,7 @@
  * requests cannot stop signups. Neither can an import, which stops earlier than a single change,
  * nor blocks and tombstones, which count only against imports.
  *
- * Only the routes that add or edit records ask for room. Blocks, removals, rotations, restores and
+ * Only the modes that add or edit records ask for room. Blocks, removals, rotations, restores and
  * syncs do not, so an instance always loads all that is stored.
  */
 import type { Clock } from '../../base/clock.ts';
@@ -67,21 +67,26 @@ export class RecordRoom {
   }
 
   /** Returns the bytes that a new value adds to a record, or 0 if the record does not grow. */
-  growthOf(id: RecordId, value: RecordValue | null): number {
-    const storedId = formatRecordId(id);
+  #growthOf(storedId: string, value: RecordValue | null): number {
     const [, , known = null] = this.#replica.get(storedId) ?? [];
     return Math.max(0, grantedBytesOf(storedId, value) - grantedBytesOf(storedId, known));
   }
 
-  /** Returns an update whose `compute` throws a 507 if the record would outgrow the bound. */
-  bounded<Value extends RecordValue>(update: RecordUpdate<Value>): RecordUpdate<Value> {
-    const compute = (current: Value | undefined): Value | null => {
-      const value = update.compute(current);
-      const growth = this.growthOf(update.id, value);
-      if (growth > 0 && !isRevocation(update.id, value, this.#clock)) this.#requireRoom(growth);
-      return value;
-    };
-    return { ...update, compute };
+  /** Returns the bytes that the updates of an import would add to the records. */
+  growthOfAll(updates: readonly RecordUpdate<RecordValue>[]): number {
+    let growth = 0;
+    for (const update of updates) {
+      const storedId = formatRecordId(update.id);
+      const [, , known] = this.#replica.get(storedId) ?? [];
+      growth += this.#growthOf(storedId, update.compute(known ?? undefined));
+    }
+    return growth;
+  }
+
+  /** @throws ProblemError 507 if the new value of a single record would outgrow the bound */
+  checkChange(id: RecordId, value: RecordValue | null): void {
+    const growth = this.#growthOf(formatRecordId(id), value);
+    if (growth > 0 && !isRevocation(id, value, this.#clock)) this.#requireRoom(growth);
   }
 
   #requireRoom(growth: number): void {

@@ -1,9 +1,9 @@
 /** `sluice block --list`: shows who is blocked, through a running instance. */
+import { shellWord } from '../../base/text/shell-word.ts';
 import { formatTable } from '../../base/text/table.ts';
 import { writtenId } from '../../customers/client-id.ts';
 import { listClients } from '../client/admin-client.ts';
 import { parseAdminFlag } from '../client/admin-listener.ts';
-import { shellWord } from '../client/shell-word.ts';
 import { print, printError } from '../program.ts';
 
 /** An entry in the response to `GET /v1/blocked`. */

@@ -7,19 +7,21 @@
 import { SluiceError } from '../../base/errors.ts';
 import { FORBIDDEN } from '../../base/network/statuses.ts';
 import { HASHED } from '../../base/text/key-format.ts';
+import { shellWord } from '../../base/text/shell-word.ts';
 import { parseDuration } from '../../base/units.ts';
-import type { ClientPattern, LimitConfig } from '../../config/config.ts';
+import type { LimitConfig } from '../../config/config.ts';
+import type { ClientPattern } from '../../config/keys/key-sources.ts';
 import { formatSource, readKeyPart, SEVERAL_PARTS } from '../../config/keys/key-sources.ts';
 import { isUserAgentPattern } from '../../config/keys/user-agent-patterns.ts';
 import { listingErrorOf } from '../../config/mistakes/client-errors.ts';
 import { COMBINED_VALUE, maskedParts } from '../../config/mistakes/copied-keys.ts';
 import { blockId, readBlockOrId, writtenId } from '../../customers/client-id.ts';
+import { possibleIdsOfClient } from '../../customers/key-ids.ts';
 import { AdminResponseError, callAdmin, listClients } from '../client/admin-client.ts';
 import type { AdminListener } from '../client/admin-listener.ts';
 import { clientOf, unknownClientError, withoutNotes } from '../client/client-argument.ts';
-import { shellWord } from '../client/shell-word.ts';
 import type { ListedCustomer } from '../customer/customer-lookup.ts';
-import { AmbiguousName } from '../customer/customer-lookup.ts';
+import { AmbiguousName, findCustomers, searchCustomers } from '../customer/customer-lookup.ts';
 import { usageError } from '../program.ts';
 
 const COMMA_HINT = 'to name several clients, pass them as separate arguments, without commas';
@@ -36,6 +38,8 @@ export interface BlockTarget {
   readonly label?: string | undefined;
   /** The value in `source=value`, unless it is a team. It may be a credential. */
   readonly value?: string;
+  /** The IDs that other readings of the same key have. */
+  readonly otherIds?: readonly string[];
 }
 
 /** Returns all blocks of an instance. */
@@ -116,7 +120,33 @@ async function literalTarget(
   const id = blockId(client);
   const isPlainValue =
     !['ip', 'customer'].includes(client.source.kind) && !HASHED.test(client.value);
-  return isPlainValue ? { id, value: client.value } : { id };
+  if (!isPlainValue) return { id };
+
+  const otherIds = isUserAgentPattern(client) ? [] : possibleIdsOfClient(client).slice(1);
+  return { id, value: client.value, otherIds };
+}
+
+/**
+ * Returns what to change for a key with several possible IDs: the ID of its customer for a block,
+ * and each ID that has a block for an unblock. Requests with the key are refused under any of its
+ * IDs, so a lookup that fails, as for a token without the scope, stops no block.
+ */
+export async function withIdsInUse(
+  target: BlockTarget,
+  method: 'PUT' | 'DELETE',
+  admin: AdminListener,
+  readBlocks: BlockReader,
+): Promise<BlockTarget[]> {
+  const { id: written, otherIds = [] } = target;
+  if (otherIds.length === 0) return [target];
+
+  const ids = [written, ...otherIds];
+  const lookups = method === 'PUT' ? ids.map((id) => findCustomers(admin, id)) : [readBlocks()];
+  const listed = (await Promise.all(lookups.map((each) => each.catch(() => [])))).flat();
+  const inUse = ids.filter((id) => listed.some(({ client }) => client === id));
+
+  const chosen = method === 'PUT' ? inUse.slice(0, 1) : inUse;
+  return chosen.length === 0 ? [target] : chosen.map((id) => ({ ...target, id }));
 }
 
 async function lookUpTarget(
@@ -156,18 +186,7 @@ async function findCustomersAndTeams(
   admin: AdminListener,
   text: string,
 ): Promise<readonly ListedCustomer[]> {
-  const options = { method: 'POST', body: { text }, field: 'clients' } as const;
-  const response = await callAdmin(admin, '/v1/customers/search', options);
-  // An instance of an earlier version lists no teams.
-  const {
-    clients,
-    teams = [],
-    namedTeam,
-  } = response as {
-    readonly clients: readonly ListedCustomer[];
-    readonly teams?: readonly ListedCustomer[];
-    readonly namedTeam?: string;
-  };
+  const { clients, teams = [], namedTeam } = await searchCustomers(admin, text);
   if (namedTeam !== undefined) {
     const id = shellWord(writtenId(namedTeam));
     throw usageError(`this is the name of a team (for all keys of that team, write ${id})`);

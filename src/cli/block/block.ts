@@ -1,5 +1,4 @@
 /** `sluice block` and `sluice unblock`: change who is blocked, through a running instance. */
-
 import { reasonOf, SluiceError } from '../../base/errors.ts';
 import {
   BAD_REQUEST,
@@ -10,7 +9,9 @@ import {
 } from '../../base/network/statuses.ts';
 import { pagesOf } from '../../base/pages.ts';
 import { printable } from '../../base/text/printable.ts';
+import { shellWord } from '../../base/text/shell-word.ts';
 import { isPatternId, writtenId } from '../../customers/client-id.ts';
+import type { Customer } from '../../customers/records/record.ts';
 import {
   AdminResponseError,
   callAdmin,
@@ -22,11 +23,10 @@ import { parseAdminFlag } from '../client/admin-listener.ts';
 import { isSplitUserAgent, isStrayWord } from '../client/client-argument.ts';
 import type { ExpiryFlags } from '../client/expiry.ts';
 import { expiryOf } from '../client/expiry.ts';
-import { shellWord } from '../client/shell-word.ts';
 import { AmbiguousName, findCustomers, idWithLabel } from '../customer/customer-lookup.ts';
 import { EXIT_CODE_OF_USAGE, print, printError, usageError } from '../program.ts';
 import type { BlockTarget } from './block-target.ts';
-import { blockReader, targetOf } from './block-target.ts';
+import { blockReader, targetOf, withIdsInUse } from './block-target.ts';
 
 /** The statuses with which an instance refuses one block, while it may accept others. */
 const REFUSALS: readonly number[] = [BAD_REQUEST, FORBIDDEN, CONFLICT];
@@ -59,6 +59,7 @@ interface ChangeResponse {
   /** The end of the block that applies, which may be a longer block than the new one. */
   readonly expires?: string;
   readonly replaced?: { readonly reason?: string; readonly expires?: string };
+  readonly customer?: Customer;
   readonly stillBlockedBy?: string;
   readonly endedBans?: readonly string[];
 }
@@ -143,7 +144,7 @@ async function checkArguments(
       target = await targetOf(text, change.method, change.admin, readBlocks);
       // Only the instance knows its trusted proxies, and the scopes of the token.
       if (isSeveral && change.method === 'PUT') await send(target, change, { isDryRun: true });
-      targets.push(target);
+      targets.push(...(await withIdsInUse(target, change.method, change.admin, readBlocks)));
     } catch (error) {
       if (!isSeveral && error instanceof SluiceError) throw error;
       printError(positionOf(index, texts.length, target) + failureText(error));
@@ -244,9 +245,11 @@ async function printResult(
   printWarning(response);
 }
 
-function blockedLines({ id, label }: BlockTarget, { replaced, expires }: ChangeResponse): string[] {
+function blockedLines({ id, label }: BlockTarget, response: ChangeResponse): string[] {
+  const { customer, replaced, expires } = response;
+  const ofTeam = customer?.team === undefined ? undefined : `a key of the team ${customer.team}`;
   const until = expires === undefined ? '' : ` until ${expires}`;
-  const result = `${idWithLabel(id, label)} is blocked${until}`;
+  const result = `${idWithLabel(id, label ?? customer?.label ?? ofTeam)} is blocked${until}`;
   if (replaced === undefined) return [result];
 
   const earlier = replaced.expires ? `a block until ${replaced.expires}` : 'a permanent block';

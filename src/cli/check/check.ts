@@ -1,13 +1,14 @@
 /** `sluice check`: validates a configuration file without running it. */
+
 import { isMap } from 'yaml';
 import { plural } from '../../base/text/plural.ts';
+import { shellWord } from '../../base/text/shell-word.ts';
 import { waits } from '../../config/checks/check-waiting.ts';
 import { ConfigErrorList, formatConfigError, formatWarning } from '../../config/config-errors.ts';
 import type { Env } from '../../config/reading/env-references.ts';
 import { yamlSource } from '../../config/reading/yaml-source.ts';
 import { fileSettings } from '../../config/schema/file.ts';
 import { loadFromFile } from '../../runtime/config-source.ts';
-import { shellWord } from '../client/shell-word.ts';
 import { requireConfigFile } from '../find-config-file.ts';
 import { print } from '../program.ts';
 

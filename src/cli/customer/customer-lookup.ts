@@ -36,19 +36,31 @@ export class AmbiguousName extends Error {
   }
 }
 
+/** The response of `POST /v1/customers/search`. */
+interface SearchResponse {
+  readonly clients: readonly ListedCustomer[];
+  readonly expired?: readonly ListedCustomer[];
+  readonly teams?: readonly ListedCustomer[];
+  readonly namedTeam?: string;
+}
+
 /**
- * Returns the customers that have exactly this label, ID or hash. The name may be a key that was
+ * Returns the records that have exactly this label, ID or hash. The name may be a key that was
  * typed by mistake, so it is sent only in a body.
  * @throws Error if the request fails. Its token needs the scope `read` or `customers`
  */
+export async function searchCustomers(admin: AdminListener, name: string): Promise<SearchResponse> {
+  const body = { text: withoutNotes(name) };
+  const options = { method: 'POST', body, field: 'clients' } as const;
+  return (await callAdmin(admin, '/v1/customers/search', options)) as SearchResponse;
+}
+
+/** Returns the customers that {@link searchCustomers} finds, unless they have expired. */
 export async function findCustomers(
   admin: AdminListener,
   name: string,
 ): Promise<readonly ListedCustomer[]> {
-  const body = { text: withoutNotes(name) };
-  const options = { method: 'POST', body, field: 'clients' } as const;
-  const response = await callAdmin(admin, '/v1/customers/search', options);
-  return (response as { readonly clients: readonly ListedCustomer[] }).clients;
+  return (await searchCustomers(admin, name)).clients;
 }
 
 /** Returns the ID of a client, followed by its label if it has one. */

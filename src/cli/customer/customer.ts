@@ -3,12 +3,11 @@
  * subcommand returns its exit code, which is 1 if the instance does not accept the request. A key
  * or a name that the user gives is sent only in a body, and is never printed.
  */
-
 import { SERVICE_UNAVAILABLE } from '../../base/network/statuses.ts';
-import { HASHED } from '../../base/text/key-format.ts';
 import { printable } from '../../base/text/printable.ts';
 import { formatTable } from '../../base/text/table.ts';
-import { parseClient, readClientOrId, writtenId } from '../../customers/client-id.ts';
+import { isHashOrId } from '../../config/mistakes/new-keys.ts';
+import { parseClient, writtenId } from '../../customers/client-id.ts';
 import type { Customer } from '../../customers/records/record.ts';
 import { rotationText } from '../../extensions/dashboard/presentation/match-text.js';
 import { AdminResponseError, callAdmin, printWarning } from '../client/admin-client.ts';
@@ -21,7 +20,7 @@ import { fieldChanges } from '../client/field-changes.ts';
 import { readSecretLine } from '../client/secret-line.ts';
 import { print, printError, usageError } from '../program.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
-import { AmbiguousName, findCustomers } from './customer-lookup.ts';
+import { AmbiguousName, searchCustomers } from './customer-lookup.ts';
 
 /** The flags of all subcommands. Those for the fields of a record have the fields' names. */
 export interface CustomerFlags extends Readonly<Partial<Record<keyof Customer, string>>> {
@@ -75,8 +74,7 @@ export function checkKey(key: string): void {
     );
   }
 
-  const hasSource = key.includes('=') && 'value' in readClientOrId(key);
-  if (hasSource || HASHED.test(key)) {
+  if (isHashOrId(key)) {
     throw usageError(
       'this is a hash or an ID, which no request sends as its key ' +
         '(give the key itself, and name its source with --source)',
@@ -97,7 +95,7 @@ export function setCustomerCommand(name: string, flags: CustomerFlags): Promise<
   }
 
   return printResult(async () => {
-    const client = await findCustomer(admin, name);
+    const client = await findCustomer(admin, name, { renews: 'expires' in body });
     const response = await callAdmin(admin, pathOf(client), { method: 'PATCH', body });
     printWarning(response);
 
@@ -116,7 +114,9 @@ export function removeCustomerCommand(name: string, flags: CustomerFlags): Promi
   return printResult(async () => {
     // The removal of an ID is stored even if the instance lacks the customer, or has removed it.
     const id = parseClient(withoutNotes(name));
-    const client = await findCustomer(admin, name, 'value' in id ? id.value : undefined);
+    const client = await findCustomer(admin, name, {
+      otherwise: 'value' in id ? id.value : undefined,
+    });
     const removed = await callAdmin(admin, pathOf(client), { method: 'DELETE' });
     printWarning(removed);
     return `removed ${describe({ client, ...(removed as Customer) })}\n`;
@@ -137,29 +137,41 @@ export async function printResult(call: () => Promise<string>): Promise<number> 
   return 0;
 }
 
+/** What {@link findCustomer} returns if no valid customer matches. */
+interface Fallbacks {
+  /** Whether an expired customer is accepted. */
+  readonly renews?: boolean;
+  /** The ID to return instead of an error. */
+  readonly otherwise?: string | undefined;
+}
+
 /**
  * Returns the ID of the customer that has this label, ID or hash.
- * @param otherwise the ID to return if no customer matches
  * @throws Error if several customers match, or none
  */
 export async function findCustomer(
   admin: AdminListener,
   text: string,
-  otherwise?: string,
+  { renews = false, otherwise }: Fallbacks,
 ): Promise<string> {
-  const clients = await findCustomers(admin, text).catch((error: unknown) => {
+  const { clients, expired = [] } = await searchCustomers(admin, text).catch((error: unknown) => {
     // An instance that has not loaded its records cannot search, but it can store a removal.
     const isUnavailable =
       error instanceof AdminResponseError && error.status === SERVICE_UNAVAILABLE;
-    if (isUnavailable && otherwise !== undefined) return [];
+    if (isUnavailable && otherwise !== undefined) return { clients: [], expired: [] };
     throw error;
   });
-  if (clients.length > 1) throw new AmbiguousName(clients);
-  if (clients[0] !== undefined) return clients[0].client;
-  if (otherwise !== undefined) return otherwise;
 
+  const matches = renews ? [...clients, ...expired] : clients;
+  if (matches.length > 1) throw new AmbiguousName(matches);
+  const client = matches[0]?.client ?? otherwise;
+  if (client !== undefined) return client;
+
+  if (expired.length > 0) {
+    throw new Error('this customer has expired (sluice customer set renews it with --expires)');
+  }
   throw new Error(
-    'no customer has exactly this label, ID or hash, or its record has expired ' +
+    'no customer has exactly this label, ID or hash ' +
       `(sluice customer list shows all labels and IDs; ${BARE_KEY_HINT})`,
   );
 }

@@ -42,7 +42,7 @@ export async function rotateCommand(name: string, flags: RotateFlags): Promise<n
   checkKey(key.trim());
 
   return printResult(async () => {
-    const client = await findCustomer(admin, name, idIn(name));
+    const client = await findCustomer(admin, name, { otherwise: idIn(name) });
     const body = { key, source, grace, block: blockChoiceOf(flags) };
     const response = await callAdmin(admin, `${pathOf(client)}/rotate`, { method: 'POST', body });
     printWarning(response);
@@ -54,7 +54,7 @@ export async function rotateCommand(name: string, flags: RotateFlags): Promise<n
 export function unrotateCommand(name: string, flags: RotateFlags): Promise<number> {
   const admin = parseAdminFlag(flags.admin);
   return printResult(async () => {
-    const client = await findCustomer(admin, name, idIn(name));
+    const client = await findCustomer(admin, name, { otherwise: idIn(name) });
     const response = await callAdmin(admin, `${pathOf(client)}/rotation`, { method: 'DELETE' });
     printWarning(response);
 

@@ -2,13 +2,10 @@
  * Turns the cells of one row into the entries of an import. Spreadsheets change values that look
  * like numbers, dates or formulas, so this is also where such damage is recognized.
  */
+
 import type { CustomerEntry, TeamEntry } from '../../accounts/import/import-entries.ts';
-import {
-  CUSTOMER_FIELDS,
-  FORMULA,
-  MAX_IMPORTED_KEY_LENGTH,
-  MISSING_VALUE,
-} from '../../accounts/import/import-entries.ts';
+import { CUSTOMER_FIELDS, MAX_IMPORTED_KEY_LENGTH } from '../../accounts/import/import-entries.ts';
+import { FORMULA, MISSING_VALUE } from '../../config/mistakes/missing-values.ts';
 import type { CsvRow } from './csv-file.ts';
 
 /** The columns that name a customer. */

@@ -1,6 +1,7 @@
 /** `sluice suggest`: proposes a limit for each IP address or other key, from access logs. */
 import assert from 'node:assert/strict';
 import { systemClock } from '../../base/clock.ts';
+import { shellWord } from '../../base/text/shell-word.ts';
 import { numberTableLines } from '../../base/text/table.ts';
 import type { Config } from '../../config/config.ts';
 import { formatPart } from '../../config/keys/key-sources.ts';
@@ -18,7 +19,6 @@ import {
 import type { StaticFiles } from '../../extensions/replay/static-files.ts';
 import type { Survey } from '../../extensions/replay/survey.ts';
 import { survey } from '../../extensions/replay/survey.ts';
-import { shellWord } from '../client/shell-word.ts';
 import { configFromFlags } from '../configs.ts';
 import { EXIT_CODE_OF_USAGE, print, usageError } from '../program.ts';
 

@@ -3,7 +3,6 @@
  * keys with several parts, and shortened hashes. A block or an exemption would take such a key for
  * one value, which no client ever sends.
  */
-
 import { HASHED } from '../../base/text/key-format.ts';
 import type { ClientPattern, KeySource } from '../keys/key-sources.ts';
 import { formatSource, readSource, SEVERAL_PARTS } from '../keys/key-sources.ts';
@@ -85,4 +84,9 @@ function fitsKey({ source, value }: ClientPattern, key: Key): boolean {
   return parts.every(
     (part) => !part.includes('=') || sources.some((each) => part.startsWith(`${each}=`)),
   );
+}
+
+/** Returns the error for a key with a shortened hash, which would count as a plain value. */
+export function shortenedHashErrorOf(key: string): ListingError | undefined {
+  return hasShortenedHash(key) ? { ...INVALID_HASH, hint: 'copy the whole hash' } : undefined;
 }

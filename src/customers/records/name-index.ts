@@ -44,12 +44,15 @@ export class NameIndex {
    * Iterates over the IDs that have this name. All customers can share a label such as `Trial`, so
    * take only as many as you need. The iterator follows later changes, so do not hold it across an
    * `await`.
+   *
+   * @param among skips IDs before their names are read
    */
-  idsWith(name: string): IteratorObject<string> {
+  idsWith(name: string, among?: (id: string) => boolean): IteratorObject<string> {
     const wanted = this.#comparable(name);
     const known = this.#ids.get(this.#hashOf(name)) ?? [];
     const candidates = typeof known === 'string' ? [known] : known;
     return candidates.values().filter((id) => {
+      if (among?.(id) === false) return false;
       const own = this.#nameOf(id);
       return own === name || (own !== undefined && this.#comparable(own) === wanted);
     });

@@ -124,16 +124,16 @@ export class RecordIndex {
   }
 
   /**
-   * Iterates over the IDs of the customers and teams with a label, in any case. It includes expired
-   * customers. See {@link NameIndex.idsWith}.
+   * Iterates over the IDs of the customers with a label in any case, including expired customers.
+   * See {@link NameIndex.idsWith}.
    */
-  withLabel(label: string): IteratorObject<string> {
-    return this.#labels.idsWith(label);
+  customersWithLabel(label: string): IteratorObject<string> {
+    return this.#labels.idsWith(label, (id) => !id.startsWith(TEAM_TAG));
   }
 
-  /** Like {@link withLabel}, but only for customers. */
-  customersWithLabel(label: string): IteratorObject<string> {
-    return this.withLabel(label).filter((id) => this.#clients.customer.has(id));
+  /** Like {@link customersWithLabel}, for teams. */
+  teamsWithLabel(label: string): IteratorObject<string> {
+    return this.#labels.idsWith(label, (id) => id.startsWith(TEAM_TAG));
   }
 
   /** Returns each plan that is not in `known`, with the customers in use that get it. */

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
-import { closed, outdatedRecords, requireRecords } from '../../accounts/record-api.ts';
+import { closed } from '../../accounts/route-options.ts';
+import { requireLatestRecords, requireRecords } from '../../accounts/writes/latest-records.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { problems } from '../../admin/openapi-problems.ts';
 import { orUnavailable } from '../../admin/problems.ts';
@@ -61,9 +62,8 @@ export function adjustmentRoute(app: AdminApp, deps: UsageRoutesDeps): void {
       },
     },
     async ({ params, body, by }) => {
-      requireRecords(deps);
       // With an outdated team or billing day, a repeat could reach another row, and count again.
-      if (!(await deps.records.catchUp())) throw outdatedRecords();
+      await requireLatestRecords(deps.records);
 
       const limit = limitWithUsage(params.limit, deps);
       const batch = new AdjustmentBatch(limit, deps);
@@ -131,7 +131,7 @@ export function acknowledgmentRoute(app: AdminApp, deps: UsageRoutesDeps): void 
       },
     },
     async ({ params: { limit }, body, by }) => {
-      requireRecords(deps);
+      requireRecords(deps.records);
       const { periods } = await settledContentsOf(limit, body, deps);
       assert(deps.usage !== undefined, 'without Redis, no list has contents');
 

@@ -1,5 +1,5 @@
 /** Finds the periods that a request to the admin API means. */
-import type { AdminDeps } from '../../admin/admin-deps.ts';
+import type { AccountsDeps } from '../../accounts/accounts-deps.ts';
 import { orUnavailable } from '../../admin/problems.ts';
 import { sleep } from '../../base/clock.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
@@ -11,7 +11,7 @@ import type { UsageSource } from './usage-list.ts';
 import { inUtc } from './usage-list.ts';
 
 /** What the routes need from an instance. */
-export interface UsageRoutesDeps extends AdminDeps {
+export interface UsageRoutesDeps extends AccountsDeps {
   /** The stored usage, if the configuration has Redis. */
   readonly usage: (UsageSource & Pick<RedisUsage, 'ledger' | 'corrections'>) | undefined;
 }

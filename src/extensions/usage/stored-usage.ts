@@ -1,5 +1,5 @@
 /** Lets the admin API find out which keys have usage, without knowing how it is stored. */
-import type { StoredUsage } from '../../admin/admin-deps.ts';
+import type { StoredUsage } from '../../accounts/account-state.ts';
 import type { RedisUsage } from './redis-usage.ts';
 import { periodOf } from './redis-usage.ts';
 

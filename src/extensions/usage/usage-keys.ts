@@ -1,15 +1,13 @@
 /** Finds the key under which a limit stores the usage of the client that an operator names. */
-
-import type { Candidate } from '../../accounts/search/candidates.ts';
-import { namedCandidate, valueCandidates } from '../../accounts/search/candidates.ts';
+import type { AccountState } from '../../accounts/account-state.ts';
+import type { Candidate, LabelOptions } from '../../accounts/names/resolve-name.ts';
+import { labeledCandidate, resolveName } from '../../accounts/names/resolve-name.ts';
 import { keyOfClient } from '../../accounts/search/client-key.ts';
-import type { AdminDeps } from '../../admin/admin-deps.ts';
 import { HASHED } from '../../base/text/key-format.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { formatPart } from '../../config/keys/key-sources.ts';
 import { writtenId } from '../../customers/client-id.ts';
-import { isKnownTeam, labelOf } from '../../customers/known-clients.ts';
-import { isSameLabel } from '../../customers/records/labels.ts';
+import { isKnownTeam } from '../../customers/known-clients.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import { KeyReader } from '../../request/keys/key.ts';
@@ -29,6 +27,13 @@ const UNKNOWN_CLIENT: Problem = {
   hint: 'check the spelling, or add it first; write a client without a record as source=value',
 };
 
+/** All keys with a label are needed, because they may all belong to one team, and so to one row. */
+const LABELS: LabelOptions = {
+  precision: 'lenient',
+  among: 'unexpired',
+  max: Number.POSITIVE_INFINITY,
+};
+
 /** An error lists at most this many IDs. */
 const MAX_LISTED_IDS = 3;
 
@@ -38,10 +43,10 @@ const MAX_LISTED_IDS = 3;
  */
 export class UsageKeys {
   readonly #limit: LimitConfig;
-  readonly #deps: AdminDeps;
+  readonly #deps: AccountState;
   readonly #reader: KeyReader;
 
-  constructor(limit: LimitConfig, deps: AdminDeps) {
+  constructor(limit: LimitConfig, deps: AccountState) {
     this.#limit = limit;
     this.#deps = deps;
     this.#reader = KeyReader.ofLimit(limit);
@@ -49,15 +54,10 @@ export class UsageKeys {
 
   /** @throws ProblemError 404 if the name means no key of the limit, and 409 if it means several */
   find(name: string): UsageKey {
-    const { records } = this.#deps;
-    const config = this.#deps.config();
     if (this.#limit.key.length > 1) return this.#combinedKey(name);
 
-    const named = namedCandidate(name, config);
-    const isId = named !== undefined && name.includes('=');
-    const byValue = isId ? [] : valueCandidates(name, config, records);
-    const byLabel = isId ? [] : this.#withLabel(name);
-    const all = [...(named ? [named] : []), ...byValue, ...byLabel];
+    const { named, byValue, byLabel } = resolveName(name, LABELS, this.#deps);
+    const all = [...(named ? [named] : []), ...byValue, ...byLabel, ...this.#replacedBy(byLabel)];
     const registered = all.filter(({ id }) => this.#isRegistered(id));
     if (registered.length > 0) return { key: this.#soleKeyOf(registered), isRegistered: true };
 
@@ -84,19 +84,10 @@ export class UsageKeys {
     return hasRecord('customer') || hasRecord('rotation') || isKnownTeam(id, records);
   }
 
-  /** Returns the customers and teams with a label, and the keys that those customers replace. */
-  #withLabel(label: string): Candidate[] {
-    const { records } = this.#deps;
-    const inAnyCase = [
-      ...records.withLabel(label).filter((id) => labelOf(id, records) !== undefined),
-    ];
-    const exact = inAnyCase.filter((id) => isSameLabel(labelOf(id, records) ?? '', label));
-    const ids = exact.length > 0 ? exact : inAnyCase;
-
-    // After a rotation, a label would mean another row than before, and an ID could count twice.
-    const replaced = ids.flatMap((id) => records.predecessorOf(id) ?? []);
-    const config = this.#deps.config();
-    return [...ids, ...replaced].flatMap((id) => namedCandidate(id, config) ?? []);
+  /** After a rotation, a label would mean another row than before, and an ID could count twice. */
+  #replacedBy(labeled: readonly Candidate[]): Candidate[] {
+    const replaced = labeled.flatMap(({ id }) => this.#deps.records.predecessorOf(id) ?? []);
+    return replaced.flatMap((id) => labeledCandidate(id, 'label'));
   }
 
   #soleKeyOf(candidates: readonly Candidate[]): string {

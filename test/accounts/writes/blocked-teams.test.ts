@@ -1,7 +1,7 @@
 /** What the admin API allows and reports for the keys of a team, especially of a blocked team. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { PAGE_SIZE } from '../../../src/accounts/record-api.ts';
+import { PAGE_SIZE } from '../../../src/accounts/route-options.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
 import { problemOf } from '../../support/instances/admin-server.ts';

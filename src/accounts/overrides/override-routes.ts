@@ -1,0 +1,67 @@
+/** The routes that show, set and remove the override of a limit for one key. */
+
+import type { Static } from 'typebox';
+import { Type } from 'typebox';
+import type { AdminApp } from '../../admin/admin-server.ts';
+import { unknownLimit } from '../../admin/routes/limit-routes.ts';
+import { Override } from '../../admin/schemas.ts';
+import { withoutFinalLineBreaks } from '../../config/secrets/secrets.ts';
+import { ProblemError } from '../../http/problems/problem-error.ts';
+import type { AccountsDeps } from '../accounts-deps.ts';
+import { removeRecord, showRecord } from '../record-responses.ts';
+import { boundedResponsesOf, changeOptions, routeOptions, withOutcome } from '../route-options.ts';
+import { writeRecord } from '../writes/write.ts';
+import { addOverrideList } from './override-list.ts';
+import type { OverrideRequest } from './override-rules.ts';
+import { overrideChange } from './override-rules.ts';
+
+const URL = '/v1/limits/:limit/overrides/:key';
+const SUBJECT = 'the override of one key';
+
+const params = Type.Object({ limit: Type.String(), key: Type.String() });
+const Changed = withOutcome(Override.properties);
+
+/** Adds the routes for overrides, including their list. */
+export function overrideRoutes(app: AdminApp, deps: AccountsDeps): void {
+  addOverrideList(app, deps);
+
+  app.get(
+    URL,
+    routeOptions('get override', `Show ${SUBJECT}`, ['read'], Override, { params }),
+    (request, reply) => showRecord(readOverrideName(request.params, deps).id, reply, deps.records),
+  );
+
+  app.put(
+    URL,
+    changeOptions('set override', `Create or replace ${SUBJECT}`, ['all'], Changed, {
+      params,
+      body: Override,
+      response: boundedResponsesOf(Changed),
+    }),
+    async (request) => {
+      const named = { ...readOverrideName(request.params, deps), value: request.body };
+      const prepare = () => overrideChange(named, deps);
+      const { after, outcome } = await writeRecord(request, 'replacement', prepare, deps);
+      return { ...after, ...outcome };
+    },
+  );
+
+  app.delete(
+    URL,
+    changeOptions('delete override', `Remove ${SUBJECT}`, ['all'], Changed, { params }),
+    (request) => removeRecord(request, readOverrideName(request.params, deps).id, deps),
+  );
+}
+
+/** @throws ProblemError 404 if the limit is unknown */
+function readOverrideName(
+  { limit: name, key: written }: Static<typeof params>,
+  deps: AccountsDeps,
+): Omit<OverrideRequest, 'value'> {
+  // The configuration file and the parser of clients drop a final line break, too.
+  const key = withoutFinalLineBreaks(written);
+  const id = deps.recordId(name, key);
+  const limit = deps.config().limits.get(name);
+  if (id === undefined || limit === undefined) throw new ProblemError(unknownLimit(name, deps));
+  return { id, limit, key };
+}
