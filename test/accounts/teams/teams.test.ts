@@ -113,12 +113,13 @@ describe('the record of a team', () => {
     }
   });
 
-  it('is reported by the status if a reload removes its plan', async () => {
-    await using shop = await start();
+  it('is reported by the status if it gets a key after a reload has removed its plan', async () => {
+    await using shop = await startTeamShop();
     await shop.ok('PUT', ACME, { plan: 'pro' });
     const { configFile } = shop.app;
     writeFileSync(configFile, readFileSync(configFile, 'utf8').replace('"pro"', '"plus"'));
     await shop.ok('POST', '/v1/reload', {});
+    await shop.ok('PUT', '/v1/customers/a', { team: 'acme' });
 
     const { unknownPlans } = await shop.ok('GET', '/v1/snapshot');
     assert.match(JSON.stringify(unknownPlans), /"customers":1.*pro/);

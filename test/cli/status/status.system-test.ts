@@ -1,6 +1,6 @@
 /** `sluice status`: with and without failures, in a fleet, and without an instance. */
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { describe, it } from 'node:test';
 import manifest from '../../../package.json' with { type: 'json' };
@@ -11,6 +11,7 @@ import { startInProcess } from '../../support/instances/app.ts';
 import { runInProcess } from '../../support/instances/command.ts';
 import { startAsChildProcess } from '../../support/instances/gateway-process.ts';
 import { freePort } from '../../support/machine/free-port.ts';
+import { temporaryFolder } from '../../support/machine/temporary-folder.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { startRedisCluster } from '../../support/servers/redis-cluster.ts';
 import { startIssuer } from '../../support/stand-ins/issuer.ts';
@@ -103,11 +104,13 @@ describe('sluice status', () => {
     await statusWith(/is incomplete.*The others cannot be asked/s, gateway, '--fleet');
   });
 
-  it('warns of a plan that no limit has, and sluice quota says what the customer gets', async () => {
+  it('exits with 1 after a start without a plan in use, and sluice quota names the rate', async () => {
     const limit = { key: 'header:x-key', rate: '2/1h', plans: { paid: { rate: '9/1h' } } };
-    const config = { ...CONFIG, admin: { listen: '127.0.0.1:0' }, limits: { 'per-key': limit } };
-    await using gateway = await startAsChildProcess({ config });
-    const { adminPort, configFile } = gateway;
+    const config = { ...CONFIG, admin: { listen: '127.0.0.1:0' }, data: temporaryFolder('plans') };
+    await using gateway = await startAsChildProcess({
+      config: { ...config, limits: { 'per-key': limit } },
+    });
+    const { adminPort } = gateway;
     const added = await request({
       port: adminPort,
       method: 'PUT',
@@ -116,16 +119,19 @@ describe('sluice status', () => {
       body: JSON.stringify({ label: 'Globex', plan: 'paid' }),
     });
     assert.ok(added.status < 300, added.text());
-    const quota = () => runInProcess(['quota', 'Globex', '--admin', `127.0.0.1:${adminPort}`]);
+    const quota = (port: number) =>
+      runInProcess(['quota', 'Globex', '--admin', `127.0.0.1:${port}`]);
     assert.match((await status(adminPort)).stdout, /No problems/);
-    assert.doesNotMatch((await quota()).stdout, /default rate/);
+    assert.doesNotMatch((await quota(adminPort)).stdout, /default rate/);
 
-    assert.ok(configFile);
-    writeFileSync(configFile, readFileSync(configFile, 'utf8').replace('paid', 'pro'));
-    gateway.signal('SIGHUP');
-    const warning = /^! 1 customer has a plan that no limit has\n.*default rate: paid$/m;
-    assert.equal((await statusWith(warning, gateway)).code, 0);
-    assert.match((await quota()).stdout, /no limit has the plan paid, so .* the default rate/);
+    await gateway.stop();
+    await using restarted = await startAsChildProcess({
+      config: { ...config, limits: { 'per-key': { ...limit, plans: { pro: limit.plans.paid } } } },
+    });
+    const problem = /^. 1 customer has a plan that no limit has\n.*default rate: paid$/m;
+    assert.equal((await statusWith(problem, restarted)).code, 1);
+    const { stdout } = await quota(restarted.adminPort);
+    assert.match(stdout, /no limit has the plan paid, so .* the default rate/);
   });
 
   it('calls the answer incomplete if a peer hangs', async () => {
