@@ -1,11 +1,17 @@
 /**
  * Turns the cells of one row into the entries of an import. Spreadsheets change values that look
- * like numbers, dates or formulas, so this is also where such damage is recognized.
+ * like numbers, dates or formulas, so this is also where such damage is refused.
  */
 
 import type { CustomerEntry, TeamEntry } from '../../accounts/import/import-entries.ts';
 import { CUSTOMER_FIELDS, MAX_IMPORTED_KEY_LENGTH } from '../../accounts/import/import-entries.ts';
 import { FORMULA, MISSING_VALUE } from '../../config/mistakes/missing-values.ts';
+import {
+  INVISIBLE,
+  SCIENTIFIC,
+  SERIAL_DATE,
+  TOTAL,
+} from '../../config/mistakes/spreadsheet-damage.ts';
 import type { CsvRow } from './csv-file.ts';
 
 /** The columns that name a customer. */
@@ -34,11 +40,6 @@ const MAX_TEXT_LENGTH = 500;
 const LAST_DAY_OF_MONTH = 31;
 const MONTHS = 12;
 
-/** Matches a number as a spreadsheet shortens it, such as `1.23E+15`. */
-const SCIENTIFIC = /^-?\d+(?:[.,]\d+)?E[+-]\d+$/i;
-/** Matches the first cell of a row with sums, which would become a key that anybody can guess. */
-const TOTAL = /^(?:(?:grand |sub)?totals?|sum|count):?$/i;
-const INVISIBLE = /[\p{Cc}\p{Cf}\ufffd]/u;
 const AS_TEXT = 'load the original data again, with this column formatted as text';
 
 /** Matches a small number in the formats of a spreadsheet, such as `17`, `17,00` or `1.7E+01`. */
@@ -47,8 +48,6 @@ const YEAR_FIRST = /^(\d{4})[-/.](\d\d?)[-/.](\d\d?)$/;
 const YEAR_LAST = /^(\d\d?)[-/.](\d\d?)[-/.](\d{4})$/;
 /** Captures the date, the hour and minute, the seconds, and the zone. */
 const DATE_TIME = /^(\S+?)[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)? ?(Z|UTC|[+-]\d\d(?::?\d\d)?)?$/i;
-/** Matches a date that has lost its format, and shows the days since 1900. */
-const SERIAL_DATE = /^\d{5}(?:[.,]\d+)?$/;
 const DATE_FORMAT_HINT = 'give the column the date format yyyy-mm-dd, as in 2030-01-31';
 const DATE_HINT = 'write a date as 2030-01-31, or a time as 2030-01-31T18:00:00Z';
 

@@ -32,6 +32,7 @@ describe('the cells of an imported row', () => {
     [{ key: '1.23E+15' }, /scientific notation/],
     [{ sha256: '1,23457E+63' }, /scientific notation/],
     [{ team: '4E+15' }, /scientific notation/],
+    [{ team: '1.23457E+17' }, /scientific notation/],
     [{ key: '#NAME?' }, /formula/],
     [{ key: '="00123"' }, /formula/],
     [{ key: 'NULL' }, /missing value/],
