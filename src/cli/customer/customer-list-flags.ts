@@ -2,7 +2,7 @@
 import type { Command } from 'commander';
 import { Option } from 'commander';
 import type { Exit } from '../flags.ts';
-import { ADMIN_HELP, single } from '../flags.ts';
+import { ADMIN_HELP, collect, single } from '../flags.ts';
 import type { ImportFlags } from '../import/customer-import.ts';
 import type { ListFlags } from './customer-list.ts';
 
@@ -22,6 +22,13 @@ export function addCustomerLists(customer: Command, exit: Exit): void {
       'where requests have the keys, such as header:x-api-key ' +
         '(default: the first source in the customers setting)',
       single('--source'),
+    )
+    .option(
+      '--ignore-column <name>',
+      'do not read this column, even if it marks keys as disabled; can be repeated',
+      // Without the check of `single`, a missing name would swallow --dry-run.
+      (name: string, earlier: readonly string[] | undefined) =>
+        collect(single('--ignore-column')(name, undefined), earlier),
     )
     .option('--dry-run', 'check the file and print what would change, but store nothing')
     .action(async (file: string, flags: ImportFlags) => {

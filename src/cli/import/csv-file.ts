@@ -8,7 +8,6 @@ import type { Options } from 'csv-parse/sync';
 import { CsvError, parse } from 'csv-parse/sync';
 import { withoutFormulaGuard } from '../../admin/csv.ts';
 import { reasonOf } from '../../base/errors.ts';
-import { suggest } from '../../base/text/suggest.ts';
 
 const DELIMITERS = [',', ';', '\t'];
 /** The header must be among this many rows at the top of the file. */
@@ -16,10 +15,13 @@ const HEADER_SEARCH_ROWS = 20;
 /** A command may run in the container of an instance, whose memory it then shares. */
 const MAX_FILE_MIB = 32;
 const MIB = 1024 * 1024;
-/** Matches a name that is too plain to be an API key. */
+/** Matches a short name without digits. */
 const PLAIN_NAME = /^[\p{L} _.()-]{1,24}$/u;
-/** A name that shares this many first letters with a column may be meant as that column. */
-const STEM_LENGTH = 5;
+/** Matches the words of `revoked_at`, `isActive` or `STATUS`. */
+const WORD = /\p{Lu}?\p{Ll}+|\p{Lu}+|\p{Lo}+/gu;
+/** Random letters form more words than a name, or longer words. */
+const MAX_WORDS = 3;
+const MAX_WORD_LENGTH = 12;
 const SAVE_AS_CSV = 'in the spreadsheet, save it as "CSV UTF-8"';
 
 const SYNTAX: Options = {
@@ -35,6 +37,8 @@ export interface CsvFormat<Column extends string> {
   readonly columns: readonly Column[];
   /** The columns in which an apostrophe in front of `=`, `+`, `-` or `@` belongs to the value. */
   readonly literalColumns?: readonly Column[];
+  /** The names of columns that are not read, in any usual spelling. They may be in `columns`. */
+  readonly ignoredColumns?: readonly string[];
   readonly maxRows: number;
   /** What to do about a file with more rows. */
   readonly maxRowsHint?: string;
@@ -55,10 +59,20 @@ export interface RowError {
   readonly message: string;
 }
 
+/** A column that the format neither reads nor ignores. */
+export interface UnknownColumn {
+  /** The cell in the header. It may be an API key, so messages use `description`. */
+  readonly name: string;
+  /** Such as `column 3 ("status")`, or only `column 3` if the name may be an API key. */
+  readonly description: string;
+}
+
 /** The content of a file. */
 export interface CsvFile<Column extends string> {
   /** The columns that the file has. */
   readonly columns: readonly Column[];
+  /** The unknown columns that have a value in any of `rows`. The caller decides about them. */
+  readonly unknownColumns: readonly UnknownColumn[];
   readonly rows: readonly CsvRow<Column>[];
   /** The rows whose cells do not fit the header. They are not in `rows`. */
   readonly errors: readonly RowError[];
@@ -95,12 +109,15 @@ export function parseCsvFile<Column extends string>(
 ): CsvFile<Column> {
   const text = decode(bytes);
   const header = findHeader(text, format.columns);
-  const columns = columnsOf(header, format.columns);
+  const ignored = new Set(format.ignoredColumns?.map(plainNameOf));
+  const names = header.cells.map((name) => (ignored.has(plainNameOf(name)) ? '' : name));
+  const columns = columnsOf({ ...header, cells: names }, format.columns);
   const plainNames = new Set(header.cells.filter(isFilled).map(plainNameOf));
 
   const rows: CsvRow<Column>[] = [];
   const errors: RowError[] = [];
-  const warnings = ignoreUnknownColumns(header, columns, format.columns);
+  const warnings: string[] = [];
+  const filledPositions = new Set<number>();
   forEachRow(text, { delimiter: header.delimiter }, (row) => {
     const { number } = row;
     if (number < header.number) warnings.push(skipTitle(row, header));
@@ -108,10 +125,21 @@ export function parseCsvFile<Column extends string>(
 
     if (rows.length + errors.length === format.maxRows) throw tooManyRows(format);
     const message = whyRowDoesNotFit(row, header, plainNames);
-    if (message === undefined) rows.push({ number, cells: namedCells(row, columns, format) });
-    else errors.push({ number, message });
+    if (message !== undefined) {
+      errors.push({ number, message });
+      return;
+    }
+
+    rows.push({ number, cells: namedCells(row, columns, format) });
+    for (const [i, cell] of row.cells.entries()) if (isFilled(cell)) filledPositions.add(i);
   });
-  return { columns: columns.filter((column) => column !== undefined), rows, errors, warnings };
+
+  const unknownColumns = names.flatMap((name, i) => {
+    const isUnknown = isFilled(name) && columns[i] === undefined;
+    return isUnknown && filledPositions.has(i) ? unknownColumn(name.trim(), i) : [];
+  });
+  const knownColumns = columns.filter((column) => column !== undefined);
+  return { columns: knownColumns, unknownColumns, rows, errors, warnings };
 }
 
 async function readBytes(path: string): Promise<Buffer> {
@@ -225,36 +253,17 @@ function columnsOf<Column extends string>(
   throw new Error(`the header in row ${number} has the column ${repeated} twice (delete one)`);
 }
 
-/**
- * Returns a warning for each unknown column, such as one with remarks.
- * @throws Error if its name resembles a column that the file lacks. If `expiry` were ignored, keys
- *   would never expire
- */
-function ignoreUnknownColumns(
-  { cells }: Header,
-  columns: readonly (string | undefined)[],
-  known: readonly string[],
-): string[] {
-  const missing = known.filter((column) => !columns.includes(column));
-  return cells.flatMap((cell, i) => {
-    const name = cell.trim();
-    if (columns[i] !== undefined || name === '') return [];
-
-    const shown = PLAIN_NAME.test(name) ? `column ${i + 1}, "${name}",` : `column ${i + 1}`;
-    const similar = suggest(name, missing) ?? missing.find((column) => hasStemOf(name, column));
-    if (similar === undefined) return `${shown} is ignored, because its name is unknown`;
-    throw new Error(`${shown} is unknown (rename it to ${similar}, or delete it)`);
-  });
+/** In a table whose rows and columns are swapped, the header consists of keys. */
+function unknownColumn(name: string, position: number): UnknownColumn {
+  const column = `column ${position + 1}`;
+  return { name, description: mayBeKey(name) ? column : `${column} ("${name}")` };
 }
 
-/** Returns whether a word of a name begins like a column, as in `API key` or `expiration`. */
-function hasStemOf(name: string, column: string): boolean {
-  const stem = column.slice(0, STEM_LENGTH).toLowerCase();
-  // Many tables have a `customer_id` that means nothing to Sluice.
-  if (stem === 'id') return false;
-  return name
-    .split(/[^\p{L}]+|(?=\p{Lu}\p{Ll})/u)
-    .some((word) => word.toLowerCase().startsWith(stem));
+function mayBeKey(name: string): boolean {
+  if (!PLAIN_NAME.test(name)) return true;
+
+  const words = name.match(WORD) ?? [];
+  return words.length > MAX_WORDS || words.some((word) => word.length > MAX_WORD_LENGTH);
 }
 
 /**
@@ -300,7 +309,7 @@ function whyRowDoesNotFit(
   if (stray === -1) return undefined;
   return (
     `cell ${stray + 1} has a value, but no name in the header ` +
-    '(delete the value, or put quotation marks around a cell that contains the delimiter)'
+    '(name its column, or put quotation marks around a cell that contains the delimiter)'
   );
 }
 

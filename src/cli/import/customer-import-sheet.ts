@@ -2,7 +2,7 @@
 import type { CustomerEntry, TeamEntry } from '../../accounts/import/import-entries.ts';
 import { CUSTOMER_FIELDS, HEX_DIGEST } from '../../accounts/import/import-entries.ts';
 import { lookOfTeam } from '../../config/mistakes/team-look.ts';
-import type { CsvFile, CsvFormat, CsvRow } from './csv-file.ts';
+import type { CsvFile, CsvFormat, CsvRow, UnknownColumn } from './csv-file.ts';
 import type { Cells, Column } from './customer-import-cells.ts';
 import {
   CellError,
@@ -69,11 +69,15 @@ export class CustomerSheet {
   /** The first row of each customer, by its ID. */
   readonly #firstRows = new Map<string, SheetEntry<CustomerEntry>>();
 
-  /** @throws Error if the file has no column that names a customer */
-  constructor({ columns, rows, errors, warnings }: CsvFile<Column>) {
+  /** @throws Error if the file has no column that names a customer, or has unknown columns */
+  constructor({ columns, unknownColumns, rows, errors, warnings }: CsvFile<Column>) {
     if (!NAME_COLUMNS.some((column) => columns.includes(column))) {
-      throw new Error('the header has no column key, sha256 or id (add one of them)');
+      throw new Error(
+        'the header has no column key, sha256 or id (key is only for the exact value that ' +
+          'clients send, sha256 for its SHA-256, and id for an ID from sluice customer list)',
+      );
     }
+    refuseUnknownColumns(unknownColumns);
 
     // The cells of these rows may have moved, so their label may be a key.
     for (const { number, message } of errors) this.reject({ number }, message);
@@ -152,6 +156,22 @@ export class CustomerSheet {
     this.reject(first, `row ${second.number} ${difference}`);
     this.reject(second, `row ${first.number} ${difference}`);
   }
+}
+
+/**
+ * Another system may mark its revoked keys in a column of any name, such as `enabled` or `status`.
+ * Only the operator knows whether a column matters.
+ */
+function refuseUnknownColumns(columns: readonly UnknownColumn[]): void {
+  if (columns.length === 0) return;
+
+  const listed = columns.map(({ description }) => description).join(', ');
+  throw new Error(
+    `nothing was imported, because Sluice does not know ${listed}; whatever such a column ` +
+      'contains, all rows will become active (delete the rows of disabled keys, and then pass ' +
+      '--ignore-column NAME for each column; if a column holds a field such as plan or expires, ' +
+      "give it that field's name)",
+  );
 }
 
 function rowNameOf({ number, cells }: CsvRow<Column>): RowName {

@@ -39,6 +39,7 @@ const LATER_DAY_WARNING =
 export interface ImportFlags {
   readonly admin?: string;
   readonly source?: string;
+  readonly ignoreColumn?: readonly string[];
   readonly dryRun?: boolean;
 }
 
@@ -73,7 +74,8 @@ type Plan = Readonly<Record<List, readonly Checked[]>>;
 export function importCustomersCommand(path: string, flags: ImportFlags): Promise<number> {
   const target = { admin: parseAdminFlag(flags.admin), source: flags.source };
   return printResult(async () => {
-    const sheet = new CustomerSheet(await readCsvFile(path, CUSTOMER_FORMAT));
+    const format = { ...CUSTOMER_FORMAT, ignoredColumns: flags.ignoreColumn ?? [] };
+    const sheet = new CustomerSheet(await readCsvFile(path, format));
     const plan = await check(sheet, target).finally(clearProgress);
     printWarnings([...sheet.warnings, ...entryWarnings(plan)]);
     refuseBadRows(sheet);

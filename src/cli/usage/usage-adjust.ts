@@ -7,6 +7,7 @@ import { reasonOf, SluiceError } from '../../base/errors.ts';
 import { pagesOf } from '../../base/pages.ts';
 import { plural } from '../../base/text/plural.ts';
 import { printable } from '../../base/text/printable.ts';
+import { suggest } from '../../base/text/suggest.ts';
 import { withHint } from '../../config/config-errors.ts';
 import type {
   AdjustmentOutcome,
@@ -23,7 +24,7 @@ import {
 import { callAdmin, printWarning } from '../client/admin-client.ts';
 import type { AdminListener } from '../client/admin-listener.ts';
 import { withoutNotes } from '../client/client-argument.ts';
-import type { RowError } from '../import/csv-file.ts';
+import type { CsvFile, RowError } from '../import/csv-file.ts';
 import { print, printError, usageError } from '../program.ts';
 import type { UsageFlags } from './usage.ts';
 import {
@@ -164,6 +165,7 @@ async function readRows(
   const { readCsvFile } = await import('../import/csv-file.ts');
   const file = await readCsvFile(path, { columns: COLUMNS, maxRows: MAX_ROWS });
   for (const warning of file.warnings) printError(`warning: ${warning}`);
+  skipUnknownColumns(file);
 
   const defaults: Fields = flags;
   for (const column of ['client', 'units', 'id', 'reason'] as const) {
@@ -182,6 +184,21 @@ async function readRows(
     else rows.push({ number, adjustment });
   }
   return { rows, errors };
+}
+
+/**
+ * Warns of each unknown column, such as one with remarks.
+ * @throws Error if it may be meant as `period`. That column is optional, so the units would be
+ *   billed in the current period
+ */
+function skipUnknownColumns({ columns, unknownColumns }: CsvFile<Column>): void {
+  for (const { name, description } of unknownColumns) {
+    const resemblesPeriod = /perio/i.test(name) || suggest(name, ['period']) !== undefined;
+    if (resemblesPeriod && !columns.includes('period')) {
+      throw new Error(`${description} is unknown (rename it to period, or delete it)`);
+    }
+    printError(`warning: ${description} is ignored, because its name is unknown`);
+  }
 }
 
 /** Keeps the rows of a client together, so that a dry run sees the additions before its credit. */

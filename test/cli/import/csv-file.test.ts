@@ -47,10 +47,29 @@ describe('the reader of spreadsheets', () => {
       rows.map(({ number }) => number),
       [4, 7],
     );
-    assert.deepEqual(warnings, [
-      'column 3, "customer_id", is ignored, because its name is unknown',
-      'row 1 is skipped as a title, because it is above the header',
-    ]);
+    assert.deepEqual(warnings, ['row 1 is skipped as a title, because it is above the header']);
+  });
+
+  it('lists the unknown columns that have values, without a name that may be a key', () => {
+    const header = 'key,lable,empty,sk_4eC39Hq,xKfQpLmZtRwB,sk_qwhdnzkepfmxbtla,isActive';
+    const { unknownColumns } = read(`${header}\na,x,,x,x,x,\nb,, ,,,,x\n`);
+    assert.deepEqual(
+      unknownColumns.map(({ description }) => description),
+      ['column 2 ("lable")', 'column 4', 'column 5', 'column 6', 'column 7 ("isActive")'],
+    );
+  });
+
+  it('does not read an ignored column, even if its name is known', () => {
+    const format = { ...FORMAT, ignoredColumns: ['ID', 'paid until'] };
+    const file = parseCsvFile(Buffer.from('id,key,Paid_Until\n7,k1,May\n'), format);
+    assert.deepEqual([file.rows[0]?.cells, file.unknownColumns], [{ key: 'k1' }, []]);
+  });
+
+  it('never ignores a value in a column without a name, because it may have moved', () => {
+    const format = { ...FORMAT, ignoredColumns: [''] };
+    const { rows, errors } = parseCsvFile(Buffer.from('key,,label\nk1,revoked,ACME\n'), format);
+    assert.deepEqual(rows, []);
+    assert.match(errors[0]?.message ?? '', /^cell 2 has a value, .* \(name its column/);
   });
 
   it('reports the rows that do not fit the header', () => {
@@ -80,8 +99,6 @@ describe('the reader of spreadsheets', () => {
     ['data above the header', 'secret,ACME\nkey,label\n', /row 1 is above the header/],
     ['a key above its only column', 'secret\nkey\nb\n', /row 1 is above the header/],
     ['a repeated column', 'key,label,Label\n', /column label twice/],
-    ['a mistyped column', 'key,lable\n', /"lable", is unknown \(rename it to label/],
-    ['a similar column', 'key,Expiration date\n', /rename it to expires/],
     ['an unclosed quotation mark', 'key,label\n\na,b\n"secret,x\nc,d\n', /^row 4 has .* unclosed/],
     ['a stray quotation mark', 'key,label\nsecret"x,y\n', /^row 2 has a misplaced/],
     ['too many rows', 'key\na\nb\nc\nsecret\n', /more than 3 rows/],

@@ -169,6 +169,57 @@ describe('sluice customer import', () => {
     }
   });
 
+  it('stops at unknown columns with values, until --ignore-column names each', async () => {
+    await using shop = await start();
+    const file = 'key,Enabled,revoked_at,empty\nsecret-1,TRUE,,\nsecret-2,FALSE,2020-01-31,\n';
+
+    const refused = await shop.importFile(file);
+    assert.match(refused.stderr, /column 2 \("Enabled"\), column 3 \("revoked_at"\); /);
+    assert.match(refused.stderr, /all rows will become active .*--ignore-column/);
+    assert.doesNotMatch(refused.stderr, /secret|FALSE|2020|empty/);
+    assert.equal((await shop.importFile(file, '--dry-run')).stderr, refused.stderr);
+
+    const flags = ['--ignore-column', 'enabled', '--ignore-column'];
+    const partly = await shop.importFile(file, ...flags, 'other');
+    assert.match(partly.stderr, /know column 3 \("revoked_at"\); /);
+    const withoutName = await shop.importFile('key\nsecret-1\n', ...flags, '--dry-run');
+    assert.match(withoutName.stderr, /--ignore-column has no value/);
+    assert.deepEqual([refused.code, partly.code, shop.changes()], [1, 1, 0]);
+
+    const imported = await shop.importFile(file, ...flags, 'Revoked At');
+    assert.deepEqual([imported.code, imported.stderr], [0, '']);
+    assert.equal(await shop.statusOf('secret-1'), 200);
+  });
+
+  it('never advises to rename a column with hashes or IDs to key', async () => {
+    await using shop = await start();
+    for (const header of ['key_hash,label', 'keyId,label', 'id,key_hash']) {
+      const { code, stderr } = await shop.importFile(`${header}\nsecret,secret\n`);
+      assert.equal(code, 1);
+      assert.doesNotMatch(stderr, /rename it to|secret/);
+    }
+    assert.equal(shop.changes(), 0);
+  });
+
+  it('reads its own list without flags, also after a spreadsheet has saved it', async () => {
+    await using shop = await start();
+    await shop.importFile('key,team,teamPlan\nheir,acme,pro\nrotated,acme,\nblocked,,\n');
+    const rotated = await shop.admin('POST', '/v1/customers/rotated/rotate', {
+      key: 'successor',
+      grace: '1h',
+    });
+    const blocked = await shop.admin('PUT', '/v1/blocked/header:x-api-key=blocked', {});
+    assert.deepEqual([rotated.status, blocked.status], [200, 200]);
+
+    const { stdout: file } = await shop.list('--csv');
+    const saved = file.replaceAll('"', '').replaceAll(',', ';').replaceAll('\r\n', ';;\r\n');
+    for (const content of [file, saved]) {
+      const { code, stdout, stderr } = await shop.importFile(content);
+      assert.equal(code, 0, stderr);
+      assert.match(stdout, /customers: 0 added, 0 changed, 3 unchanged/);
+    }
+  });
+
   it('groups the warnings of all batches, in a dry run as in the import', async () => {
     await using shop = await startTeamShop();
     const file =

@@ -175,6 +175,13 @@ describe('sluice usage adjust', () => {
     assert.ok(!bad.stderr.includes('key-7'));
     assert.ok(!bad.stderr.includes(KEY));
     assert.match((await usage(app, `${command} --dry-run`, file)).stdout, /^would store 600 /);
+    const remarks = await usage(app, `${command} --dry-run`, 'client,units,notes\nkey-1,3,x\n');
+    assert.equal(remarks.code, 0);
+    assert.match(remarks.stderr, /warning: column 3 \("notes"\) is ignored/);
+    for (const name of ['Billing period', 'peroid']) {
+      const { stderr } = await usage(app, command, `client,units,${name}\nkey-1,3,last\n`);
+      assert.match(stderr, /rename it to period/);
+    }
     await listWith(app, 0);
 
     const stored = await usage(app, command, file);
