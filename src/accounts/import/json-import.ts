@@ -7,7 +7,6 @@ import { isDeepStrictEqual } from 'node:util';
 import type { FastifyRequest, FastifySchemaValidationError } from 'fastify';
 import { Type } from 'typebox';
 import type { AdminApp } from '../../admin/admin-server.ts';
-import { problems } from '../../admin/openapi-problems.ts';
 import { invalid } from '../../admin/problems.ts';
 import { schemaProblemOf } from '../../admin/schema-errors.ts';
 import { printable } from '../../base/text/printable.ts';

@@ -31,8 +31,9 @@ export function refuseLabel(
   records: Records,
   imported: Iterable<string> = [],
 ): void {
-  const labeled = [records.customersWithLabel(value), imported].values().flatMap((ids) => ids);
-  const other = labeledCustomer(labeled, records);
+  const other =
+    labeledCustomer(records.customersWithLabel(value), records) ??
+    labeledCustomer(imported, records);
   if (other === undefined) return;
 
   const name = formatSource(source);

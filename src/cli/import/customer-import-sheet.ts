@@ -1,7 +1,7 @@
 /** The customers and teams of a file, and what is wrong with its rows. */
 import type { CustomerEntry, TeamEntry } from '../../accounts/import/import-entries.ts';
 import { CUSTOMER_FIELDS, HEX_DIGEST } from '../../accounts/import/import-entries.ts';
-import { lookOfTeam } from '../../config/mistakes/team-look.ts';
+import { lookAlikeWarning, lookOfTeam } from '../../config/mistakes/team-look.ts';
 import type { CsvFile, CsvFormat, CsvRow, UnknownColumn } from './csv-file.ts';
 import type { Cells, Column } from './customer-import-cells.ts';
 import {
@@ -29,9 +29,6 @@ const NUMERIC_KEY_WARNING =
 const HASH_AS_KEY_WARNING =
   'the key looks like a SHA-256, but clients must send exactly this value ' +
   '(if it is the hash of the real key, move it to the column sha256)';
-const SIMILAR_TEAM_WARNING =
-  'the team looks like that of an earlier row, but is another team with a separate quota ' +
-  '(if they are one team, spell its name the same way in all rows)';
 
 /** The format of a file of customers. */
 export const CUSTOMER_FORMAT: CsvFormat<Column> = {
@@ -195,23 +192,22 @@ function keyWarnings(row: CsvRow<Column>): RowWarning[] {
 }
 
 /**
- * Names that only look alike are different teams, each with a quota and an invoice of its own. They
- * are not errors, because generated names can differ only in case.
+ * Names that only look alike are different teams. They are not errors, because generated names can
+ * differ only in case. The instance finds such pairs too, but only within one batch.
  */
 function teamWarnings(rows: readonly CsvRow<Column>[]): RowWarning[] {
-  const firstRows = new Map<string, CsvRow<Column>>();
+  const firstNames = new Map<string, string>();
   const warnings = new Map<string, RowWarning>();
   for (const row of rows) {
     const { team } = row.cells;
     if (!team) continue;
 
     const look = lookOfTeam(team);
-    const first = firstRows.get(look) ?? row;
-    firstRows.set(look, first);
-    if (first.cells.team === team || warnings.has(team)) continue;
+    const first = firstNames.get(look) ?? team;
+    firstNames.set(look, first);
+    if (first === team || warnings.has(team)) continue;
 
-    const detail = `like row ${first.number}`;
-    warnings.set(team, { row: rowNameOf(row), message: SIMILAR_TEAM_WARNING, detail });
+    warnings.set(team, { row: rowNameOf(row), message: lookAlikeWarning(team, first) });
   }
   return [...warnings.values()];
 }

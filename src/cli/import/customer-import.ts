@@ -31,6 +31,9 @@ const MAX_BATCH_BYTES = 1024 * 1024;
 const BATCH_TIMEOUT_MS = 30_000;
 const CLEAR_LINE = '\r\x1b[K';
 
+/** Each pair of teams that look alike has a warning of its own. */
+const MAX_WARNINGS = 20;
+
 const LATER_DAY_WARNING =
   'the team gets its new billing day only when its current month ends, and the first new month ' +
   'has the whole quota';
@@ -196,7 +199,11 @@ function laterDayWarnings(teams: readonly Checked[]): string[] {
 }
 
 function printWarnings(warnings: readonly string[]): void {
-  for (const warning of warnings) printError(`warning: ${warning}`);
+  const distinct = [...new Set(warnings)];
+  for (const warning of distinct.slice(0, MAX_WARNINGS)) printError(`warning: ${warning}`);
+
+  const more = distinct.length - MAX_WARNINGS;
+  if (more > 0) printError(`warning: there are ${formatCount(more)} more warnings`);
 }
 
 function* batchesOf<Item extends SheetEntry<unknown>>(items: readonly Item[]): Generator<Item[]> {

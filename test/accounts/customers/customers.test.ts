@@ -1,7 +1,6 @@
 /** The routes that register a key, find a customer, and change some of its fields. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { systemClock } from '../../../src/base/clock.ts';
 import { hashText } from '../../../src/request/keys/key-hash.ts';
 import { request } from '../../support/clients/http.ts';
 import { problemOf } from '../../support/instances/admin-server.ts';
@@ -10,7 +9,7 @@ import { freePort } from '../../support/machine/free-port.ts';
 
 const HASH = hashText('secret');
 const ID = `credential=${HASH}`;
-const KEYS = ['c2VjcmV0==', 'a%41', 'b%2A', '100%', 'a+b/c', 'a,b', 'c*', 'ip=192.0.2.7', HASH];
+const KEYS = ['c2VjcmV0==', 'a%41', 'b%2A', '100%', 'a+b/c', 'a,b', 'c*', 'sha256=short'];
 
 /** How a client sends a key in each source. */
 const REQUESTS = {
@@ -64,18 +63,6 @@ describe('POST /v1/customers', () => {
     assert.deepEqual((await instance.admin('GET', '/v1/customers')).json(), {
       clients: [{ client: ID, label: 'secret-label' }],
     });
-  });
-
-  it('registers the key of an expired customer again, which PATCH does not renew', async () => {
-    await using instance = await startShop();
-    const expires = new Date(systemClock.now() - 60_000).toISOString();
-    await instance.admin('PUT', '/v1/customers/secret', { expires });
-
-    const renewal = await instance.admin('PATCH', '/v1/customers/secret', { expires: null });
-    assert.equal(renewal.status, 404);
-
-    await instance.admin('POST', '/v1/customers', { key: 'secret' });
-    assert.equal(await instance.statusOf('secret'), 200);
   });
 
   it('says what to set if nothing identifies customers', async () => {
@@ -139,4 +126,21 @@ it('an instance says that it has not loaded its records', async () => {
   const snapshot = await instance.admin('GET', '/v1/snapshot?fleet=false');
   assert.equal(snapshot.status, 200);
   assert.doesNotMatch(JSON.stringify(snapshot.json()), /No customers/);
+});
+
+it('POST /v1/customers/search marks a result that is cut', async () => {
+  await using instance = await startShop();
+  const search = async () =>
+    (await instance.admin('POST', '/v1/customers/search', { text: 'Trial' })).json() as {
+      clients: unknown[];
+      truncated?: true;
+    };
+  const entries = Array.from({ length: 1_000 }, (_, i) => [`key-${i}`, { label: 'Trial' }]);
+  await instance.admin('PUT', '/v1/customers', { customers: Object.fromEntries(entries) });
+  assert.equal((await search()).truncated, undefined);
+
+  await instance.admin('PUT', '/v1/customers/one-more', { label: 'Trial' });
+
+  const { clients, truncated } = await search();
+  assert.deepEqual([clients.length, truncated], [1_000, true]);
 });

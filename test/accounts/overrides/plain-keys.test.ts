@@ -70,10 +70,9 @@ describe('a value without a source, if the API key is not the first alternative'
   const override = (key: string) => `/v1/limits/api/overrides/${encodeURIComponent(key)}`;
   const rate = { rate: '9/1h' };
 
-  it('gets no override if requests have sent it as an API key', async (t) => {
+  it('gets no new override, even before its first request', async (t) => {
     const keys = { api: USER_OR_KEY, pair: ['method', USER_OR_KEY] };
-    const { call, useKey, assertNoLeak } = await start(t, keys);
-    await useKey();
+    const { call, assertNoLeak } = await start(t, keys);
 
     for (const path of [override(KEY), `/v1/limits/pair/overrides/GET,${KEY}`]) {
       const reply = await call('PUT', path, rate);
@@ -109,12 +108,12 @@ describe('a value without a source, if the API key is not the first alternative'
     assert.equal((await call('DELETE', '/v1/customers/42')).status, 200);
   });
 
-  it('still names a user, even one who has sent no request yet', async (t) => {
+  it('still names a user in a read, a reset or a removal', async (t) => {
     const { call } = await start(t, { api: USER_OR_KEY });
 
     for (const user of ['42', USER]) {
-      assert.equal((await call('PUT', override(user), rate)).status, 200);
-      assert.deepEqual((await call('GET', override(`jwt:sub=${user}`))).json(), rate);
+      assert.equal((await call('PUT', override(`jwt:sub=${user}`), rate)).status, 200);
+      assert.deepEqual((await call('GET', override(user))).json(), rate);
       assert.equal((await call('DELETE', `/v1/limits/api/keys/${user}`)).status, 200);
       assert.equal((await call('DELETE', override(user))).status, 200);
     }
@@ -122,13 +121,42 @@ describe('a value without a source, if the API key is not the first alternative'
 
   it('still reaches an override and counters if a client sends it as a key', async (t) => {
     const { call, useKey } = await start(t, { api: USER_OR_KEY });
-    await call('PUT', override(KEY), rate);
+    await call('PUT', override(`jwt:sub=${KEY}`), rate);
     await useKey();
 
     assert.equal((await call('PUT', override(KEY), { rate: '7/1h' })).status, 200);
     assert.equal((await call('DELETE', override(KEY))).status, 200);
     assert.equal((await call('DELETE', `/v1/limits/api/keys/${KEY}`)).status, 200);
   });
+});
+
+it('the API key of a customer names no override of a limit by team', async (t) => {
+  const { call, assertNoLeak } = await start(
+    t,
+    { api: 'customer:team' },
+    { customers: 'header:x-api-key' },
+  );
+  await call('POST', '/v1/customers', { key: KEY, team: 'acme' });
+  const put = (key: string) => call('PUT', `/v1/limits/api/overrides/${key}`, { rate: '9/1h' });
+
+  assert.match(problemOf(await put(KEY)).detail, /API key of a customer/);
+  await assertNoLeak();
+  for (const team of ['acme', 'not-yet-a-team']) assert.equal((await put(team)).status, 200);
+});
+
+it('a search gives the commands a path that a new override accepts', async (t) => {
+  const keys = { api: 'customer:team|header:x-api-key', tenant: 'param:tenant|header:x-api-key' };
+  const { call, search, useKey } = await start(t, keys, { customers: 'header:x-api-key' });
+  await call('POST', '/v1/customers', { key: KEY, team: 'globex' });
+  await useKey();
+
+  for (const text of ['globex', 'param:tenant=acme']) {
+    const [quota] = (await search(text)).selected?.quotas ?? [];
+    const reply = await call('PUT', quota?.overridePath ?? '', { rate: '9/1h' });
+    assert.equal(reply.status, 200, reply.text());
+    await useKey();
+    assert.equal((await search(text)).selected?.quotas?.[0]?.origin, 'record');
+  }
 });
 
 describe('a search for a key with several parts', () => {

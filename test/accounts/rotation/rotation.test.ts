@@ -59,8 +59,8 @@ describe('a rotation', () => {
     await using shop = await start();
     const override = { rate: '7/1m', expires: FUTURE };
     await shop.change('PUT', `/v1/limits/api/overrides/${idOf('old')}`, override);
-    await shop.change('PUT', '/v1/limits/paths/overrides/%2Fa,old', { rate: '3/1m' });
-    await shop.change('PUT', '/v1/limits/paths/overrides/%2Fb,other', { rate: '4/1m' });
+    await shop.change('PUT', '/v1/limits/paths/overrides/%2Fa,old', { rate: '3/1mo' });
+    await shop.change('PUT', '/v1/limits/paths/overrides/%2Fb,other', { rate: '4/1mo' });
 
     const { endsAt: _, ...result } = bodyOf(await shop.rotate('old', 'new', '7d'));
     assert.deepEqual(result, {
@@ -175,7 +175,7 @@ describe('a rotation', () => {
     await using shop = await start({ limits: { ...LIMITS, api } });
     await shop.change('PUT', '/v1/exempt/header:x-api-key=old', {});
     await shop.change('PUT', `/v1/limits/paths/overrides/%2F${'a'.repeat(200)},old`, {
-      rate: '3/1m',
+      rate: '3/1mo',
     });
 
     const warning = String(bodyOf(await shop.rotate('old', 'new', '1d'))['warning']);

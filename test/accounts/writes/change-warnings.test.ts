@@ -116,20 +116,18 @@ describe('an override that drops a window', () => {
     const raise = (team: string, rate: string | string[]) =>
       shop.putOverride('monthly', team, { rate, ...TOMORROW });
 
-    assert.match(await raise('small', '20/1s'), /1000\/1mo no longer applies/);
-    assert.match(await raise('small', '5000/1m'), /10\/1s and 1000\/1mo no longer apply/);
+    assert.match(await raise('small', ['500/1m', '1000/1mo']), /^10\/1s no longer applies/);
     assert.equal(await raise('small', ['20/1s', '1000/1mo']), '');
     assert.equal(await raise('large', '200000/1mo'), '');
-    assert.match(await raise('large', '20/1s'), /^100000\/1mo no longer applies/);
   });
 
   it('considers each plan that a request could name', async () => {
-    const plans = { pro: { rate: ['1000/1m', '900000/1mo'] } };
+    const plans = { pro: { rate: ['1000/1m', '900000/1d'] } };
     const plan = 'header:x-plan';
     await using shop = await start({ key: { ...PER_KEY, plan, plans }, address: PER_ADDRESS });
     const raise = (rate: string) => shop.putOverride('key', 'secret', { rate, ...TOMORROW });
 
-    assert.match(await raise('2000/1m'), /^900000\/1mo no longer applies[^;]*$/);
+    assert.match(await raise('2000/1m'), /^900000\/1d no longer applies[^;]*$/);
     assert.match(await raise('2001/1m'), /"address"/);
   });
 

@@ -134,7 +134,12 @@ for (const [name, startFleet] of Object.entries(RECORD_FLEETS)) {
         const send = await connectEarly(t, a);
         await change(b, 'DELETE', path);
 
-        assert.match(await send(late), /^HTTP\/1\.1 307 .*^location: \?\r$/ms);
+        const [, location = ''] =
+          /^HTTP\/1\.1 307 .*^location: (\.\/\S+)/ms.exec(await send(late)) ?? [];
+        assert.equal(
+          new URL(location, `http://proxy/prefix${late[1]}`).pathname,
+          `/prefix${late[1]}`,
+        );
         assert.equal((await call(a, 'GET', path)).status, 404);
         await change(a, ...late);
       }

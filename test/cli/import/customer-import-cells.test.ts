@@ -70,14 +70,12 @@ describe('the cells of an imported row', () => {
     ];
     const file = `key,team\n${teams.map((team, i) => `${i < 9 ? 'k' : ''}${i},${team}\n`).join('')}`;
     const { warnings } = new CustomerSheet(parseCsvFile(Buffer.from(file), CUSTOMER_FORMAT));
-    const [digits = '', alike = '', ...rest] = warnings;
+    const [digits = '', ...alike] = warnings;
     assert.match(digits, /^1 row: the key has only digits .*; see row 11$/);
-    assert.match(alike, /^4 rows: the team looks like /);
-    assert.equal(
-      alike.split('; see ')[1],
-      'row 4 like row 2, row 6 like row 2, row 7 like row 2, row 8 like row 2',
+    assert.deepEqual(
+      alike.map((line) => /looks like the team café,.* see row (\d+)$/.exec(line)?.[1]),
+      ['4', '6', '7', '8'],
     );
-    assert.deepEqual(rest, []);
   });
 
   it('accepts keys that only resemble damage', () => {

@@ -223,7 +223,14 @@ const NEW_KEYS: Kind = {
   },
   // A key can be registered only once, so `test/accounts/customers/new-keys.test.ts` has the good ones.
   good: [],
-  bad: [...MISSING_KEYS, [API_KEY, /its source|is an ID/], [`X-API-Key:${SECRET}`, /its source/]],
+  bad: [
+    ...MISSING_KEYS,
+    [API_KEY, /is an ID/],
+    [hashText('abc'), /a hash/],
+    [`Bearer ${hashText('abc')}`, /a hash/],
+    ['jwt:sub=42', /is an ID/],
+    [`X-API-Key:${SECRET}`, /its source/],
+  ],
 };
 
 const NAMES_OF_CUSTOMERS: Kind = {

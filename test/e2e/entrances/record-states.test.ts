@@ -23,7 +23,7 @@ const CUSTOMERS = `
 POST             200/200 new   409/200 old   200/200 new   200/200 new   409/403 old   409/403 old
 PUT              200/200 new   200/200 new   200/200 new   200/200 new   200/403 new   200/403 new
 PATCH            404/401 none  200/200 both  404/401 none  404/401 none  200/403 both  200/403 both
-PATCH expires    404/401 none  200/200 both  404/401 none  404/401 none  200/403 both  200/403 both
+PATCH expires    404/401 none  200/200 both  200/200 both  404/401 none  200/403 both  200/403 both
 DELETE           404/401 none  200/401 none  404/401 none  404/401 none  200/403 none  200/403 none
 PUT of a list    200/200 new   200/200 new   200/200 new   200/200 new   200/403 new   200/403 new
 import key       200/200 new   200/200 both  400/401 none  400/401 none  400/403 old   200/403 both
@@ -37,7 +37,7 @@ unblock          404/401 none  404/200 old   404/401 none  404/401 none  404/403
 override: deny   200/401 none  200/403 old   200/401 none  200/401 none  200/403 old   200/403 old
 customer add     0/200 new     1/200 old     0/200 new     0/200 new     1/403 old     1/403 old
 customer set     1/401 none    0/200 both    1/401 none    1/401 none    0/403 both    0/403 both
-set --expires    1/401 none    0/200 both    1/401 none    1/401 none    0/403 both    0/403 both
+set --expires    1/401 none    0/200 both    0/200 both    1/401 none    0/403 both    0/403 both
 customer remove  1/401 none    0/401 none    1/401 none    1/401 none    0/403 none    0/403 none
 customer import  0/200 new     0/200 both    1/401 none    1/401 none    1/403 old     0/403 both
 sluice block     0/403 none    0/403 old     0/403 none    0/403 none    0/403 old     0/403 old
