@@ -31,7 +31,7 @@ export interface Operator {
    * @param because why this request needs more than other requests to its route
    * @throws ProblemError 403 if the token lacks the scope
    */
-  require(scope: AdminScope, because: string): void;
+  requireScope(scope: AdminScope, because: string): void;
 }
 
 /** A token needs one of these scopes to learn anything about customers and teams. */

@@ -24,6 +24,6 @@ export interface AccountsDeps extends AdminDeps, AccountState {
 export function operatorOf(request: ScopedRequest, { logger }: AdminDeps): Operator {
   return {
     may: (scopes) => hasScope(request, scopes),
-    require: (scope, because) => requireScope(request, [scope], logger, because),
+    requireScope: (scope, because) => requireScope(request, [scope], logger, because),
   };
 }

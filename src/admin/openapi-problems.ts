@@ -15,7 +15,7 @@ const PROBLEMS = {
   409:
     'This instance is not configured for the operation, or the operation needs a ' +
     'confirmation.',
-  412: 'The header If-Match is not the ETag that a GET of the record returns.',
+  412: 'The record does not meet If-Match or If-None-Match.',
   413: 'The body is too large.',
   415: 'The media type of the body is not supported.',
   422: 'The new configuration is invalid or requires a restart. The previous one stays active.',

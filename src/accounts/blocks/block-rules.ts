@@ -74,7 +74,7 @@ export function requireScopeForBlock(
   state: AccountState,
 ): void {
   const reason = whyBlockIsWide(client, state.config(), state.addressFiles());
-  if (reason !== undefined) operator.require('all', reason);
+  if (reason !== undefined) operator.requireScope('all', reason);
 }
 
 /** A network with trusted proxies can be blocked, by the rules in `block-scope.ts`. */

@@ -1,4 +1,4 @@
-/** Compares the entries of `POST /v1/customers/import` with the records, and plans their changes. */
+/** Compares the entries of `POST /v1/customers/import` with the records, and checks them. */
 
 import { textAfterRoundTrip } from '../../admin/csv.ts';
 import { writtenId } from '../../customers/client-id.ts';

@@ -43,7 +43,7 @@ export class ImportKeys {
     const hasHashes = entries.some(({ key, sha256 }) => key === undefined && sha256 !== undefined);
     if (hasHashes && source !== undefined && !isSecret(source)) {
       throw invalid(
-        `sha256 cannot identify a customer, because values of ${formatSource(source)} are not hashed`,
+        `sha256 cannot identify a customer, because ${formatSource(source)} is not hashed`,
         'give the values themselves as key, or name another source',
       );
     }

@@ -67,7 +67,7 @@ export interface Resolution {
   readonly isCut: boolean;
 }
 
-/** Resolves a text. An ID names one client, whereas a plain address can also be a label or a key. */
+/** Resolves a text. An ID names one client, but a plain address can also be a label or a key. */
 export function resolveName(text: string, options: LabelOptions, state: AccountState): Resolution {
   const named = namedCandidate(text, state);
   if (named !== undefined && text.includes('=')) {

@@ -107,7 +107,7 @@ function refusePlainKey({ text, sources }: Part, { records, config }: AccountSta
 
   throw invalid(
     `this is the API key of a customer, but this limit counts by ${formatPart(sources)}`,
-    `name a value of ${plain}, or let sluice quota find it; if this is one, write ${plain}= before it`,
+    `name a value of ${plain} instead; if this is such a value, write ${plain}= in front of it`,
   );
 }
 

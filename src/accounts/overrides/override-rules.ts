@@ -80,10 +80,11 @@ function requireMonthlyRate({ id, limit, key, value }: OverrideRequest, state: A
   if (named.length === 0) return;
 
   const all = [...[value.rate ?? []].flat(), ...named];
+  const flag = shellWord(all.join(','));
   throw invalid(
     `an override replaces all rates of its key, so this one would lift ${named.join(' or ')}`,
     quotas.size === 1
-      ? `list the monthly rate, too: --rate ${shellWord(all.join(','))}, or "rate":${JSON.stringify(all)}`
+      ? `list the monthly rate, too: --rate ${flag}, or "rate":${JSON.stringify(all)}`
       : "add the monthly rate of the key's plan, or a very high one if that plan has none",
   );
 }

@@ -55,7 +55,7 @@ export function checkRotatable(client: string, operator: Operator, state: Accoun
       'add the new address as a customer, and remove the old one',
     );
   }
-  operator.require('block', 'a rotation shuts out the old key');
+  operator.requireScope('block', 'a rotation shuts out the old key');
   requireScopeForBlock(client, operator, state);
 }
 
@@ -118,7 +118,7 @@ async function checkRotation(
 
   const inheritance = await inheritanceOf(keys, block, state);
   if (inheritance.overrides.length > 0) {
-    operator.require('all', 'the key has overrides, which a rotation copies');
+    operator.requireScope('all', 'the key has overrides, which a rotation copies');
   }
   return inheritance;
 }

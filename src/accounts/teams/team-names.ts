@@ -59,7 +59,7 @@ export function checkTeamName(
 
   if (MISSING_VALUE.test(name)) {
     throw invalid(
-      'the team stands for a missing value, so unrelated customers would share its quota and invoice',
+      'the team stands for a missing value, so unrelated customers would share it',
       'leave the team empty, or choose another name',
     );
   }

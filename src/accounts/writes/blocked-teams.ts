@@ -35,7 +35,7 @@ export function requireScopeToLeaveTeam(
   if (team === undefined) return;
 
   const because = `${writtenId(id.client)} would leave the blocked team ${writtenId(team)}`;
-  operator.require('block', because);
+  operator.requireScope('block', because);
 }
 
 /** Returns how much a change depends on a block of its team that another instance has just made. */

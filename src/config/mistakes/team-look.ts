@@ -1,14 +1,15 @@
 /** Says which names of teams a person would take for the same name. */
 
-/** Matches the spaces in a name, a punctuation mark at its end, and the zeros before a number. */
-const EASILY_OVERLOOKED = /\s|[.,;:]$|^0+(?=\d+$)/g;
+/** Matches the spaces in a name, and a punctuation mark at its end. */
+const EASILY_OVERLOOKED = /\s|[.,;:]$/g;
 
 /**
- * Returns a string that is equal for names that look alike, such as `ACME Inc.` and `acme inc`.
- * Such names are still different teams, each with a quota and an invoice of its own.
+ * Returns a string that is equal for names that look alike, such as `ACME Inc.` and `acme inc`, or
+ * `00417` and `417`. Such names are still different teams, each with its own quota and invoice.
  */
 export function lookOfTeam(name: string): string {
-  return name.normalize('NFKC').toLowerCase().replace(EASILY_OVERLOOKED, '');
+  const look = name.normalize('NFKC').toLowerCase().replace(EASILY_OVERLOOKED, '');
+  return /^0\d+$/.test(look) ? String(BigInt(look)) : look;
 }
 
 /** Returns whether two names are one number, which a spreadsheet saves in only one spelling. */

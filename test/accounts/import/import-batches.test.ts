@@ -57,7 +57,7 @@ describe('the SHA-256 of an imported key', () => {
     const customers = [{ sha256: hash('sha256', '192.0.2.7') }];
     const response = await shop.admin('POST', PATH, { customers });
     assert.equal(response.status, 400);
-    assert.match(response.text(), /values of ip are not hashed/);
+    assert.match(response.text(), /ip is not hashed/);
   });
 
   it('is refused if it cannot be that of the key', async () => {

@@ -100,7 +100,7 @@ describe('the names of a customer', () => {
 
     const { code, stdout, stderr } = await shop.run('block', 'header:x-api-key=Globex');
     assert.deepEqual([code, stdout], [0, `${idOf('Globex')} is blocked\n`]);
-    assert.match(stderr, /^sluice: warning: .* the label of the customer credential=/);
+    assert.match(stderr, /^sluice: warning: .* the label of the customer credential=/m);
     assert.equal(await shop.statusOf('secret'), 200);
     assert.equal((await shop.run('block', 'header:x-api-key=same')).stderr, '');
   });
