@@ -2,13 +2,14 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
+import { VirtualClock } from '../../src/base/virtual-clock.ts';
 import type { KeySource } from '../../src/config/config.ts';
 import { idInUse, possibleIdsOf, possibleIdsOfClient } from '../../src/customers/key-ids.ts';
 import type { RecordChange } from '../../src/customers/records/record.ts';
 import { pattern, SUB, setup } from './caller-setup.ts';
 
 const API_KEY: KeySource = { kind: 'header', name: 'x-api-key' };
-const PAST = '1970-01-01T00:00:00Z';
+const PAST = new Date(new VirtualClock().now() - 1).toISOString();
 
 const hashOf = (text: string): string =>
   `sha256=${hash('sha256', text, 'buffer').subarray(0, 16).toString('base64url')}`;
