@@ -4,9 +4,10 @@ import { formatPart } from '../config/keys/key-sources.ts';
 import { checkCredential, isAuthorization } from '../request/credential-sources.ts';
 import type { Identity, LimitedRequest } from '../request/limited-request.ts';
 import { AmbiguousField } from '../request/limited-request.ts';
-import type { ClientReader } from './client-id.ts';
+import type { ClientReader, EncodedKey, FoundClient } from './client-id.ts';
 import { blockId, clientId, clientReader, parseClient } from './client-id.ts';
 import type { JwtResult, JwtVerifier } from './jwt-verifier.ts';
+import { idInUse } from './key-ids.ts';
 import type { ListedClient, ListedKinds, ListReaders } from './list-readers.ts';
 import { listReadersOf } from './list-readers.ts';
 import type { MissingClaimLog } from './missing-claim-log.ts';
@@ -232,7 +233,12 @@ export class Callers {
    * itself, its team or a network around it. Only requests are compared with patterns and with
    * files of addresses.
    */
-  isRevoked(client: string): boolean {
+  isRevoked(client: FoundClient): boolean {
+    if (typeof client !== 'string') {
+      const isRefused = this.#refusalOfKey(client) !== undefined;
+      return isRefused || this.isInBlockedTeam(idInUse(client.ids, this.#deps.records));
+    }
+
     if (this.#refusalOfClient(client) !== undefined || this.isInBlockedTeam(client)) return true;
     if (!client.startsWith('ip=')) return false;
 
@@ -340,13 +346,22 @@ export class Callers {
   }
 
   /** During its grace period, a rotated key shares the blocks of the keys that have replaced it. */
-  #refusalOfClient(client: string): CallerRefusal | undefined {
+  #refusalOfClient(client: FoundClient): CallerRefusal | undefined {
+    if (typeof client !== 'string') return this.#refusalOfKey(client);
+
     const { records } = this.#deps;
     if (records.ofClient('rotation', client) === undefined) return this.#blockOf(client);
     if (isRetired(client, records)) return { kind: 'rotated' };
 
     const blocks = clientsBlockedWith(client, records).map((each) => this.#blockOf(each));
     return blocks.reduce(longerOf);
+  }
+
+  /** A block counts under each ID of a key, but a rotation only under the ID in use. */
+  #refusalOfKey({ ids, blockIds }: EncodedKey): CallerRefusal | undefined {
+    let refusal = this.#refusalOfClient(idInUse(ids, this.#deps.records));
+    for (const id of blockIds) refusal = longerOf(refusal, this.#blockOf(id));
+    return refusal;
   }
 
   /** Returns the refusal of a client that the configuration or a record blocks. */
@@ -394,7 +409,8 @@ export class Callers {
   /** Returns the first record of a customer that one of the request's IDs has. */
   #findCustomer(request: LimitedRequest, identity: Identity): FoundCustomer | undefined {
     const { records } = this.#deps;
-    for (const id of this.#customer(request, identity)) {
+    for (const client of this.#customer(request, identity)) {
+      const id = typeof client === 'string' ? client : idInUse(client.ids, records);
       const record = records.ofClient('customer', id);
       if (record !== undefined) return { id, record: records.teams.withInheritedPlan(record) };
     }
@@ -407,13 +423,25 @@ export class Callers {
     request: LimitedRequest,
     identity: Identity,
   ): boolean {
+    const { records } = this.#deps;
     for (const read of readers) {
       for (const client of read(request, identity)) {
-        if (this.#listedIds.exemption.has(client)) return true;
-        if (this.#deps.records.ofClient('exemption', client) !== undefined) return true;
+        if (typeof client !== 'string') {
+          if (this.#isExemptKey(client)) return true;
+        } else if (this.#listedIds.exemption.has(client) || records.ofClient('exemption', client)) {
+          return true;
+        }
       }
     }
     return false;
+  }
+
+  /** A key keeps the exemption of its usual ID when it gets its plain ID. */
+  #isExemptKey({ ids }: EncodedKey): boolean {
+    const { records } = this.#deps;
+    return [ids[0], idInUse(ids, records)].some(
+      (id) => this.#listedIds.exemption.has(id) || records.ofClient('exemption', id) !== undefined,
+    );
   }
 }
 

@@ -10,6 +10,7 @@ import type { Config, KeySource } from '../config/config.ts';
 import { identifiesClient } from '../config/keys/key-sources.ts';
 import type { ClientReader } from './client-id.ts';
 import { blockId, idPrefixOf, kindOfClient, readerLike } from './client-id.ts';
+import { idInUse } from './key-ids.ts';
 import type { Records } from './records/records.ts';
 import { TEAM_TAG, teamId } from './records/team-id.ts';
 
@@ -34,7 +35,8 @@ export function teamSearchOf(customers: readonly KeySource[], records: Records):
     const teams: string[] = [];
     for (const readClients of readers) {
       for (const client of readClients(request, identity)) {
-        const team = teamIdOf(client, records);
+        const id = typeof client === 'string' ? client : idInUse(client.ids, records);
+        const team = teamIdOf(id, records);
         if (team !== undefined) teams.push(team);
       }
     }

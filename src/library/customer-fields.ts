@@ -1,7 +1,8 @@
 /** Describes a customer for the application, and finds the customer that a call's keys name. */
 import type { Config } from '../config/config.ts';
 import type { Callers } from '../customers/callers.ts';
-import { clientsIn } from '../customers/key-owners.ts';
+import { idInUse } from '../customers/key-ids.ts';
+import { clientsInText } from '../customers/key-owners.ts';
 import type { Customer } from '../customers/records/record.ts';
 import type { Records } from '../customers/records/records.ts';
 import { remembered } from '../request/remembered.ts';
@@ -30,16 +31,17 @@ export function customerFinder(
   callers: Callers | undefined,
 ): CustomerFinder {
   const clientsByLimit = new Map(
-    Array.from(limits, ([name, { key }]) => [name, remembered((text) => clientsIn(text, key))]),
+    Array.from(limits, ([name, { key }]) => [name, remembered((text) => clientsInText(text, key))]),
   );
 
   return (keys) => {
     if (records.size === 0) return undefined;
 
     for (const [limit, key] of keys) {
-      for (const customerId of clientsByLimit.get(limit)?.(key) ?? []) {
+      for (const client of clientsByLimit.get(limit)?.(key) ?? []) {
+        const customerId = typeof client === 'string' ? client : idInUse(client.ids, records);
         const customer = records.ofClient('customer', customerId);
-        if (customer === undefined || callers?.isRevoked(customerId)) continue;
+        if (customer === undefined || callers?.isRevoked(client)) continue;
         return customerFields(customerId, records.teams.withInheritedPlan(customer));
       }
     }

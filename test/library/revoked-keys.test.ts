@@ -77,11 +77,13 @@ it('take and reserve refuse exactly the revoked clients', async (t) => {
     ]),
     ...['debtor', 'filed', LONG_TEAM].map((team) => ({ team })),
     ...['198.51.100.7', '203.0.113.9', '2001:db8:1:200::1'].map((address) => ({ address })),
+    // The operator may have pasted this key, or have encoded `a*b`.
+    { api: 'a%2Ab' },
     { tenant: 'evil' },
     { api: 'c', tenant: 'evil' },
   ];
   const honest: Call[] = [
-    ...['c', 'fresh', 'Stolen', 'stolen,x', 'stole%6E', 'axb', 'a%2Ab'].map((api) => ({ api })),
+    ...['c', 'fresh', 'Stolen', 'stolen,x', 'stole%6E', 'axb'].map((api) => ({ api })),
     // These values name a blocked client only in another source, or are the ID of one.
     ...['debtor', 'evil', '198.51.100.7', 'customer:team=debtor'].map((api) => ({ api })),
     ...[hashText('stolen'), `credential=${hashText('stolen')}`].map((api) => ({ api })),

@@ -7,6 +7,7 @@ import { HASHED } from '../../base/text/key-format.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { formatPart } from '../../config/keys/key-sources.ts';
 import { writtenId } from '../../customers/client-id.ts';
+import { hashInUseOf } from '../../customers/key-owners.ts';
 import { isKnownTeam } from '../../customers/known-clients.ts';
 import type { Problem } from '../../http/problems/problem-error.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
@@ -49,7 +50,7 @@ export class UsageKeys {
   constructor(limit: LimitConfig, deps: AccountState) {
     this.#limit = limit;
     this.#deps = deps;
-    this.#reader = KeyReader.ofLimit(limit);
+    this.#reader = KeyReader.ofLimit(limit, hashInUseOf(deps.records));
   }
 
   /** @throws ProblemError 404 if the name means no key of the limit, and 409 if it means several */

@@ -6,6 +6,7 @@ import { isCredential } from '../../config/keys/key-sources.ts';
 import type { ConditionEntry } from '../../config/limits/conditions.ts';
 import type { Caller } from '../../customers/callers.ts';
 import { ANONYMOUS } from '../../customers/callers.ts';
+import type { EncodedHasher } from '../../request/keys/key.ts';
 import type { LimitedRequest } from '../../request/limited-request.ts';
 import type { EntryTest } from './entry-tests.ts';
 import { exceptTest, matchTest, withFiles } from './entry-tests.ts';
@@ -56,14 +57,16 @@ export class Condition {
   readonly #pathTests = new Map<string, readonly EntryTest[]>();
 
   /** Returns `undefined` for a limit that applies to all requests. */
-  static ofLimit(limit: LimitConfig): Condition | undefined {
-    return limit.match.length + limit.except.length === 0 ? undefined : new Condition(limit);
+  static ofLimit(limit: LimitConfig, hashInUse?: EncodedHasher): Condition | undefined {
+    const hasEntries = limit.match.length + limit.except.length > 0;
+    return hasEntries ? new Condition(limit, hashInUse) : undefined;
   }
 
-  private constructor({ match, except, deny }: LimitConfig) {
-    const compileMatch = (entry: ConditionEntry) => matchTest(entry, deny);
+  private constructor({ match, except, deny }: LimitConfig, hashInUse?: EncodedHasher) {
+    const compileMatch = (entry: ConditionEntry) => matchTest(entry, deny, hashInUse);
+    const compileExcept = (entry: ConditionEntry) => exceptTest(entry, hashInUse);
     this.#match = match.map((entries) => compileEntries(entries, compileMatch));
-    this.#except = except.map((entries) => compileEntries(entries, exceptTest));
+    this.#except = except.map((entries) => compileEntries(entries, compileExcept));
     this.sources = [...match, ...except].flat().flatMap(({ part }) => part);
     this.bodyPaths = this.sources.flatMap((source) => (source.kind === 'body' ? source.name : []));
     this.requiresBody = this.#match.flat().some(({ readsBody }) => readsBody);

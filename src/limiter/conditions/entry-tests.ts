@@ -20,6 +20,7 @@ import { MAX_CONDITION_VALUES } from '../../request/body/field-values.ts';
 import { MAX_TEXT } from '../../request/body/json-tokens.ts';
 import { isAuthorization, withoutBearer } from '../../request/credential-sources.ts';
 import { folded } from '../../request/folded.ts';
+import type { EncodedHasher } from '../../request/keys/key.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import { hasHash } from '../../request/keys/key-hash.ts';
 import { claimValuesOf, readerOf } from '../../request/keys/key-sources.ts';
@@ -50,9 +51,13 @@ const SENT_KINDS: ReadonlySet<string> = new Set(['header', 'cookie', 'query', 'b
  *
  * @param isDeny whether the limit has `deny`, with which `/vendor/*` does not cover `/vendor.js`
  */
-export function matchTest({ part, patterns }: ConditionEntry, isDeny: boolean): EntryTest {
+export function matchTest(
+  { part, patterns }: ConditionEntry,
+  isDeny: boolean,
+  hashInUse?: EncodedHasher,
+): EntryTest {
   const tests = part.map((source): EntryTest => {
-    const reader = new KeyReader([[source]], IPV6_BITS);
+    const reader = new KeyReader([[source]], IPV6_BITS, false, {}, hashInUse);
     const closesPaths = isDeny && source.kind === 'path';
     const read = closesPaths ? deniedPathsOf : textsReaderOf(source, reader);
     const textsOf =
@@ -83,10 +88,13 @@ export function withFiles({ files }: ConditionEntry, test: EntryTest): EntryTest
 }
 
 /** Compiles an entry of `except`, which respects case. */
-export function exceptTest({ part, patterns }: ConditionEntry): EntryTest {
+export function exceptTest(
+  { part, patterns }: ConditionEntry,
+  hashInUse?: EncodedHasher,
+): EntryTest {
   const [source] = part;
   assert(source !== undefined, 'an entry of except has one source');
-  const reader = new KeyReader([part], IPV6_BITS);
+  const reader = new KeyReader([part], IPV6_BITS, false, {}, hashInUse);
   const literals = patterns.map((each) => each.replace(ESCAPED_OPERATOR, decodeURIComponent));
   const matchesKey = keyMatcher(literals, reader);
   const matchesHash = keyMatcher(patterns.filter(hasHash), reader);

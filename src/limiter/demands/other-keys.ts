@@ -13,7 +13,7 @@
  * counters with the same cost, and writes one invoice, for the request's key.
  */
 import type { Caller } from '../../customers/callers.ts';
-import { hashText } from '../../request/keys/key-hash.ts';
+import { hashPlain, hashText } from '../../request/keys/key-hash.ts';
 import type { KeyIdentity } from '../../request/keys/key-sources.ts';
 import {
   canonicalKeysOf,
@@ -133,7 +133,10 @@ function isOverrideOtherThan(origin: PlanOrigin, general: PlanOrigin): boolean {
 /** Whether the ID of a customer is the hash of the token in a key. */
 function hasValueOf(customerId: string, key: string): boolean {
   const values = key.split(',').map((part) => part.slice(part.indexOf('=') + 1));
-  return values.some((value) => mayContainToken(value) && customerId.endsWith(hashText(value)));
+  const isHashOf = (value: string): boolean =>
+    customerId.endsWith(hashText(value)) ||
+    (value.includes('%') && customerId.endsWith(hashPlain(value)));
+  return values.some((value) => mayContainToken(value) && isHashOf(value));
 }
 
 // Values of a cookie.

@@ -41,7 +41,10 @@ describe('a value that an operator writes', () => {
     const property = fc.property(decodedSource, sentValue, decodedValue, (source, sent, other) => {
       const value = source === COOKIE ? cookieValue(sent) : parameterText(sent);
       const request = facts({ cookies: { sid: value }, query: { sid: value } });
-      assert.deepEqual([clientId({ source, value: sent })], clientReader(source)(request));
+      const usualIds = clientReader(source)(request).map((client) =>
+        typeof client === 'string' ? client : client.ids[0],
+      );
+      assert.deepEqual([clientId({ source, value: sent })], usualIds);
 
       const places: [KeyReader, string][] = [
         [readerOf([source]), sent],
