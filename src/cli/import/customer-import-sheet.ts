@@ -21,8 +21,7 @@ const SUPPORTED_CUSTOMERS = 100_000;
 const NUMBER = /^\d+$/;
 
 const HASH_WARNING =
-  'a sha256 matches no request if its key contains "=", ",", "%", a space or a character ' +
-  'outside ASCII, or if the hash has a salt (try one real key before you move the traffic)';
+  'a sha256 matches no request if it has a salt (try one real key before you move the traffic)';
 const NUMERIC_KEY_WARNING =
   'the key has only digits (compare it with the original, because spreadsheets drop leading ' +
   'zeros and round after 15 digits)';

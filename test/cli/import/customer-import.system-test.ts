@@ -293,11 +293,11 @@ describe('sluice customer import', () => {
     assert.match((await shop.list('--team', 'big&small')).stdout, /^ID .*\n.* Other .*\n$/);
   });
 
-  it('takes a SHA-256 in place of a key, and warns of the keys that it cannot match', async () => {
+  it('takes a SHA-256 in place of a key, and warns of a salt', async () => {
     await using shop = await start();
     const hashes = [hash('sha256', 'k1', 'hex').toUpperCase(), hash('sha256', 'k2', 'base64')];
     const { stderr } = await shop.importFile(`sha256\n${hashes.join('\n')}\n`);
-    assert.match(stderr, /warning: a sha256 matches no request if its key contains "="/);
+    assert.match(stderr, /warning: a sha256 matches no request if it has a salt/);
     assert.deepEqual([await shop.statusOf('k1'), await shop.statusOf('k2')], [200, 200]);
   });
 
