@@ -324,7 +324,7 @@ describe('the search for a client', () => {
     const customerOf = (i: number) => ({
       get label() {
         if (isCounting) reads++;
-        return i === 99_999 ? 'Customer' : `Client ${i}`;
+        return i === 99_999 ? 'Customer' : `${i < 99_900 ? 'Client' : 'Customer'} ${i}`;
       },
     });
     await records.put(
