@@ -7,6 +7,7 @@ import { request } from '../support/clients/http.ts';
 import { reencoded, twinTokens } from '../support/inputs/signed-tokens.ts';
 import { startInProcessWithForwardAuth } from '../support/instances/app.ts';
 import type { FactParts } from '../support/instances/limiter.ts';
+import { clientOf } from '../support/instances/team-shop.ts';
 import { idOf, setup } from './caller-setup.ts';
 
 describe('a blocked token', () => {
@@ -76,5 +77,36 @@ it('a blocked cookie is found behind a decoy, by the proxy and by forward auth',
     const headers = { ...described, cookie };
     const checked = await request({ port: app.forwardAuthPort, path: '/v1/check', headers });
     assert.deepEqual([proxied.status, checked.status], [status, status], cookie);
+  }
+});
+
+it('a blocked header is found under a look-alike name, by the proxy and by forward auth', async () => {
+  await using app = await startInProcessWithForwardAuth({
+    customers: 'header:x-customer',
+    block: ['header:x-tenant=evil', 'customer:team=debtor'],
+    routes: [{ respond: {} }],
+  });
+  await clientOf(app).ok('PUT', '/v1/customers/ada', { team: 'debtor' });
+  const described = {
+    'x-forwarded-method': 'GET',
+    'x-forwarded-host': 'a.example',
+    'x-forwarded-uri': '/',
+    'x-forwarded-for': '192.0.2.7',
+  };
+
+  const expected: [headers: Record<string, string>, status: number][] = [
+    [{ X_Tenant: 'evil' }, 403],
+    [{ 'X.Tenant': 'evil' }, 403],
+    [{ 'X-Tenant': 'decoy', X_Tenant: 'evil' }, 403],
+    [{ X_Customer: 'ada' }, 403],
+    [{ 'X-Tenant': 'honest', 'x-tenant': 'honest' }, 400],
+    [{ 'X-Tenant': 'honest', X_Tenant: 'honest' }, 200],
+    [{ X_Tenant_Name: 'evil' }, 200],
+  ];
+  for (const [sent, status] of expected) {
+    const proxied = await request({ port: app.port, headers: sent });
+    const headers = { ...described, ...sent };
+    const checked = await request({ port: app.forwardAuthPort, path: '/v1/check', headers });
+    assert.deepEqual([proxied.status, checked.status], [status, status], JSON.stringify(sent));
   }
 });
