@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
+import type { UsageRow } from '../../src/extensions/usage/usage-schema.ts';
 import { createLimiter } from '../../src/library/index.ts';
 import { hashText } from '../../src/request/keys/key-hash.ts';
 import { escapeValue } from '../../src/request/keys/key-text.ts';
@@ -216,6 +217,27 @@ describe('the limit of a Base64 key that is imported by its SHA-256', () => {
       await excepting.importKey();
       assert.deepEqual([await matching.useUp(KEY), await excepting.useUp(KEY)], [3, 100]);
     }
+  });
+
+  it('has one row in the usage list, and one quota, under the label of its customer', async () => {
+    await using redis = await startRedis();
+    await using shop = await start(
+      { rate: '3/1mo' },
+      { redis: { url: redis.url, timeout: PATIENCE } },
+    );
+    await shop.importKey();
+    assert.equal(await shop.useUp(KEY), 3);
+
+    const rows = await eventually('the usage is stored', async () => {
+      const usage = (await shop.ok('GET', '/v1/limits/api/usage'))['usage'] as UsageRow[];
+      return usage.some(({ units }) => units === 3) && usage;
+    });
+    assert.deepEqual(
+      rows.map(({ key, label }) => [key, label]),
+      [[PLAIN, 'ACME']],
+    );
+    const found = await shop.ok('POST', '/v1/search', { text: 'ACME' });
+    assert.match(JSON.stringify(found), /"remaining":0\b/);
   });
 
   it('is the same in the library, which also finds its plan and its blocks', async (t) => {
