@@ -12,7 +12,7 @@ import { percentDecoded } from '../base/text/percent-decoding.ts';
 import { readCidr } from '../config/addresses/cidr.ts';
 import type { KeySource } from '../config/keys/key-sources.ts';
 import { formatSource, isCredential } from '../config/keys/key-sources.ts';
-import { clientId } from '../customers/client-id.ts';
+import { possibleIdsOfClient } from '../customers/key-ids.ts';
 import { hasRecord } from '../customers/known-clients.ts';
 import { isSecret } from '../request/keys/key.ts';
 import type { AdminDeps } from './admin-deps.ts';
@@ -57,7 +57,7 @@ export function refuseRecordedKey(limit: string, key: string, deps: AdminDeps): 
   const isRecorded = (source: KeySource, value: string, wholeKey: string): boolean => {
     const override = deps.recordId(limit, wholeKey);
     if (override !== undefined && deps.records.read(override) !== undefined) return true;
-    return hasRecord(clientId({ source, value }), deps.records);
+    return possibleIdsOfClient({ source, value }).some((id) => hasRecord(id, deps.records));
   };
 
   const mistake = secretReadingsOf(limit, key, deps).find(

@@ -10,7 +10,7 @@ import { HASHED } from '../../base/text/key-format.ts';
 import type { Config } from '../../config/config.ts';
 import type { ClientPattern, KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource } from '../../config/keys/key-sources.ts';
-import { readBlockOrId } from '../../customers/client-id.ts';
+import { idPrefixOf, readBlockOrId } from '../../customers/client-id.ts';
 import { idInUse, possibleIdsOfClient } from '../../customers/key-ids.ts';
 import { hasRecord, isKnownTeam, labelOf } from '../../customers/known-clients.ts';
 import { isSameLabel } from '../../customers/records/labels.ts';
@@ -146,9 +146,14 @@ function valueCandidates(text: string, { config, records }: AccountState): Candi
 }
 
 function candidateOf(client: ClientPattern, records: Records): Candidate {
-  const id = idInUse(possibleIdsOfClient(client), records);
-  if (client.source.kind === 'ip') return { id, matchedBy: 'address', client };
-  return { id, matchedBy: HASHED.test(client.value) ? 'hash' : 'value', client };
+  const { source, value } = client;
+  const ids = possibleIdsOfClient(client);
+  const id = idInUse(ids, records);
+  if (source.kind === 'ip') return { id, matchedBy: 'address', client };
+
+  // Only the hash leads a limit to the counters of another reading of the value.
+  const inUse = id === ids[0] ? client : { source, value: id.slice(idPrefixOf(source).length) };
+  return { id, matchedBy: HASHED.test(value) ? 'hash' : 'value', client: inUse };
 }
 
 /** Returns the distinct sources by which the configuration knows clients, except for `ip`. */

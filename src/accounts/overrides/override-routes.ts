@@ -6,7 +6,9 @@ import type { AdminApp } from '../../admin/admin-server.ts';
 import { unknownLimit } from '../../admin/routes/limit-routes.ts';
 import { Override } from '../../admin/schemas.ts';
 import { withoutFinalLineBreaks } from '../../config/secrets/secrets.ts';
+import type { OverrideId } from '../../customers/records/record.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
+import { KeyReader } from '../../request/keys/key.ts';
 import type { AccountsDeps } from '../accounts-deps.ts';
 import { removeRecord, showRecord } from '../record-responses.ts';
 import { boundedResponsesOf, changeOptions, routeOptions, withOutcome } from '../route-options.ts';
@@ -28,7 +30,7 @@ export function overrideRoutes(app: AdminApp, deps: AccountsDeps): void {
   app.get(
     URL,
     routeOptions('get override', `Show ${SUBJECT}`, ['read'], Override, { params }),
-    (request, reply) => showRecord(readOverrideName(request.params, deps).id, reply, deps.records),
+    (request, reply) => showRecord(storedIdOf(request.params, deps), reply, deps.records),
   );
 
   app.put(
@@ -49,7 +51,7 @@ export function overrideRoutes(app: AdminApp, deps: AccountsDeps): void {
   app.delete(
     URL,
     changeOptions('delete override', `Remove ${SUBJECT}`, ['all'], Changed, { params }),
-    (request) => removeRecord(request, readOverrideName(request.params, deps).id, deps),
+    (request) => removeRecord(request, storedIdOf(request.params, deps), deps),
   );
 }
 
@@ -64,4 +66,13 @@ function readOverrideName(
   const limit = deps.config().limits.get(name);
   if (id === undefined || limit === undefined) throw new ProblemError(unknownLimit(name, deps));
   return { id, limit, key };
+}
+
+/** Returns the ID of a key's override. It may be stored under another hash of the same key. */
+function storedIdOf(name: Static<typeof params>, deps: AccountsDeps): OverrideId {
+  const { id, limit, key } = readOverrideName(name, deps);
+  const reader = KeyReader.ofLimit(limit);
+  const text = reader.normalizeKeyOrId(key);
+  const keys = [id.key, reader.idOf(text, 'usual'), reader.idOf(text, 'plain')];
+  return { ...id, key: keys.find((each) => deps.records.overrideOf(id.limit, each)) ?? id.key };
 }

@@ -16,6 +16,7 @@ import { customersOf, planNamesOf } from '../../config/config.ts';
 import { formatPart } from '../../config/keys/key-sources.ts';
 import { copiedKeyErrorOf } from '../../config/mistakes/copied-keys.ts';
 import { clientId, networksAround, readBlockOrId } from '../../customers/client-id.ts';
+import { hashInUseOf } from '../../customers/key-owners.ts';
 import { hasRecord, isKnownTeam } from '../../customers/known-clients.ts';
 import { TEAM_TAG } from '../../customers/records/team-id.ts';
 import {
@@ -181,7 +182,7 @@ export class ClientSearch {
     const [limit] = this.#limits;
     assert(limit !== undefined, 'the route has checked the limit');
 
-    const reader = KeyReader.ofLimit(limit);
+    const reader = this.#readerOf(limit);
     const { named, byValue } = resolveName(text, LABELS, this.#deps);
     const meant = named ? [named] : byValue;
     const combined = combinedCandidates(text, [limit], this.#config, this.#deps.records);
@@ -289,7 +290,7 @@ export class ClientSearch {
     if (node.state === 'recovering' && limit.onFailure === 'allow') return;
 
     const cause = `Redis at ${node.node}: ${node.cause ?? 'restoring counters after an outage'}`;
-    this.#inFallback.push({ limit: limit.name, key: KeyReader.ofLimit(limit).idOf(text), cause });
+    this.#inFallback.push({ limit: limit.name, key: this.#readerOf(limit).idOf(text), cause });
   }
 
   #describeNamed({ id, client }: Candidate): NonNullable<SearchResult['named']> {
@@ -394,12 +395,16 @@ export class ClientSearch {
     return override !== undefined || this.#inTop.has(`${limit} ${key}`);
   }
 
+  #readerOf(limit: LimitConfig): KeyReader {
+    return KeyReader.ofLimit(limit, hashInUseOf(this.#deps.records));
+  }
+
   #keyOf({ id, client, plainKey }: Candidate, limit: LimitConfig): ClientKey | undefined {
     if (client !== undefined) {
       return keyOfClient(client, this.#deps.records.ofClient('customer', id)?.team, limit);
     }
 
-    const reader = KeyReader.ofLimit(limit);
+    const reader = this.#readerOf(limit);
     if (plainKey?.split(',').length === limit.key.length && reader.idOf(plainKey) === id)
       return { text: plainKey };
     if (HASHED.test(id)) return { text: id };
@@ -440,7 +445,7 @@ export class ClientSearch {
     const lookup = keys().lookUp(limit.name, text, customers, undefined, address);
     if (lookup === undefined) return { limit: limit.name, reason: 'a reload has removed it' };
 
-    const key = KeyReader.ofLimit(limit).idOf(text);
+    const key = this.#readerOf(limit).idOf(text);
     const override: ClientQuota['override'] = records.read({
       kind: 'override',
       limit: limit.name,

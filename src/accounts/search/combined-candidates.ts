@@ -13,6 +13,7 @@ import { withAlternatives } from '../../config/config.ts';
 import type { KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource } from '../../config/keys/key-sources.ts';
 import { clientId } from '../../customers/client-id.ts';
+import { hashInUseOf } from '../../customers/key-owners.ts';
 import { hasRecord, isKnownTeam } from '../../customers/known-clients.ts';
 import type { Records } from '../../customers/records/records.ts';
 import { keysMeantBy } from '../../limiter/inspection/key-admin.ts';
@@ -64,7 +65,7 @@ export function combinedCandidates(
   }
 
   return limits.filter(fits).flatMap((limit) => {
-    const reader = KeyReader.ofLimit(limit);
+    const reader = KeyReader.ofLimit(limit, hashInUseOf(records));
     const readings = limit.key.map(readingsOfPart).reduce(combine);
     return readings.flatMap(({ parts, mayRevealSecret }) =>
       keysMeantBy(parts.join(','), reader).map((plainKey) => ({

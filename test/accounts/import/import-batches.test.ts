@@ -39,7 +39,7 @@ describe('the SHA-256 of an imported key', () => {
     });
   }
 
-  it('gives the ID of its key, except with the characters that the command warns of', async () => {
+  it('is the usual ID of the key, unless the percent-encoding changes the key', async () => {
     await using shop = await startShop();
     const ascii = Array.from({ length: 95 }, (_, i) => String.fromCharCode(0x20 + i));
     const keys = [...ascii, 'ü'].map((character) => `a${character}b`);
