@@ -27,6 +27,13 @@ import { shutsOut } from './revocation-rules.ts';
 const PAUSE_FACTOR = 4;
 /** A step counts with at most this duration, or one hang of Redis would stop a repair for long. */
 const MAX_STEP_MS = 100;
+/**
+ * A pass does not see what other instances write back behind it. It would keep writing records that
+ * Redis has again, which with its pauses takes minutes, and so long a change that only one instance
+ * knows would not spread. After this many milliseconds of pauses in a row, a pass therefore begins
+ * again, unless nothing has been written back since its beginning.
+ */
+const BEGIN_AGAIN_AFTER_MS = 5_000;
 /** Below all versions. */
 const OLDEST = Number.NEGATIVE_INFINITY;
 
@@ -46,9 +53,13 @@ export class RecordRepair {
   /** The IDs of the records that Redis has returned, unless the replica has a newer version. */
   readonly #found = new Set<string>();
   /** The highest version that no search for missing records has covered yet. */
-  #unsearchedUpTo: number;
+  #unsearchedUpTo = OLDEST;
   /** The IDs of the missing records that are not written yet, in pages. */
   #unwritten: (readonly string[])[] = [];
+  /** How many records the fleet had repaired in Redis when the pass began. */
+  #repairedCount = 0;
+  /** The sum of the pauses since the last step that needed none, without those of failed steps. */
+  #pausedMs = 0;
 
   /**
    * A repair only covers the versions up to now, so read all new records before you create it.
@@ -59,8 +70,7 @@ export class RecordRepair {
     this.#instances = instances;
     this.#clock = clock;
     this.#redis = redis;
-    this.#cursor = redis.lastRead;
-    this.#unsearchedUpTo = redis.replica.highestVersion;
+    this.#begin();
   }
 
   get isRunning(): boolean {
@@ -79,7 +89,10 @@ export class RecordRepair {
     try {
       // If another instance has only removed obsolete records, the digests agree afterwards.
       await this.#redis.replica.removeObsolete();
-      while (this.#needsStep()) await this.#stepAndPause();
+      while (this.#needsStep()) {
+        if (this.#isOutdated()) this.#begin();
+        await this.#stepAndPause();
+      }
     } finally {
       this.#isRunning = false;
     }
@@ -88,6 +101,21 @@ export class RecordRepair {
   /** Ends the pass after the step in progress. */
   cancel(): void {
     this.#isCanceled = true;
+  }
+
+  #begin(): void {
+    this.#cursor = this.#redis.lastRead;
+    this.#pagesRead = 0;
+    this.#found.clear();
+    this.#unsearchedUpTo = this.#redis.replica.highestVersion;
+    this.#unwritten = [];
+    this.#repairedCount = this.#redis.repairedCount;
+    this.#pausedMs = 0;
+  }
+
+  #isOutdated(): boolean {
+    const hasRedisChanged = this.#redis.repairedCount !== this.#repairedCount;
+    return hasRedisChanged && this.#pausedMs >= BEGIN_AGAIN_AFTER_MS;
   }
 
   #needsStep(): boolean {
@@ -99,12 +127,13 @@ export class RecordRepair {
   async #stepAndPause(): Promise<void> {
     const clock = this.#clock;
     const startedAt = clock.monotonic();
-    let usefulPart = 0;
+    let usefulPart: number | undefined;
     try {
       usefulPart = await this.#step();
     } finally {
-      const uselessMs = (1 - usefulPart) * Math.min(clock.monotonic() - startedAt, MAX_STEP_MS);
-      const pauseMs = PAUSE_FACTOR * uselessMs * this.#instances();
+      const stepMs = Math.min(clock.monotonic() - startedAt, MAX_STEP_MS);
+      const pauseMs = PAUSE_FACTOR * (1 - (usefulPart ?? 0)) * stepMs * this.#instances();
+      if (usefulPart !== undefined) this.#pausedMs = usefulPart < 1 ? this.#pausedMs + pauseMs : 0;
       if (pauseMs > 0) await sleep(clock, pauseMs);
     }
   }
