@@ -196,7 +196,9 @@ export class RecordRepair {
     }
 
     this.#unsearchedUpTo = version;
-    this.#unwritten = [...pagesOf(urgent.concat(others), WRITE_PAGE)];
+    // The replica lists new records last. Other instances may lack them, so they must not wait.
+    const newest = others.splice(-WRITE_PAGE);
+    this.#unwritten = [...pagesOf(urgent.concat(newest, others), WRITE_PAGE)];
   }
 }
 

@@ -5,6 +5,7 @@
  */
 import type { Clock } from '../../base/clock.ts';
 import { CoalescedRuns } from '../../base/coalesced-runs.ts';
+import { StoreError } from '../../base/errors.ts';
 import { pagesOf } from '../../base/pages.ts';
 import type { Random } from '../../base/random.ts';
 import { heartbeatIntervalMs } from '../../redis/fleet-timing.ts';
@@ -35,9 +36,14 @@ export interface RedisRecordStoreOptions {
  * heartbeat intervals. The first repair usually leaves nothing to do for the other instances.
  */
 const REPAIR_WITHIN_INTERVALS = 5;
+/** This many heartbeat intervals after a loss, each instance has written its newest records back. */
+const NEWEST_RETURN_WITHIN_INTERVALS = 2 * REPAIR_WITHIN_INTERVALS;
 /** The member of the sorted set of IDs whose score is the digest, as in `records.lua`. */
 const DIGEST_MEMBER = 'fingerprints';
 const BEING_RESTORED = 'Redis may have lost them, and other instances get time to write them back';
+const MAY_RETURN =
+  'it has lost records, and a record that this change would create may still be written back; ' +
+  'repeat the change in some seconds';
 const NEVER = Number.POSITIVE_INFINITY;
 
 /**
@@ -61,6 +67,8 @@ export class RedisRecordStore implements RecordStore {
   #repairNotBefore = NEVER;
   /** Whether the next repair follows a loss of records that this instance has. */
   #hasSeenLoss = false;
+  /** Until this monotonic time, a lost record may return that this instance has never read. */
+  #newestReturnUntil = Number.NEGATIVE_INFINITY;
   /** Whether this instance has started with records that are newer than all records in Redis. */
   #hasNewerCopy = false;
   #hasRead = false;
@@ -90,8 +98,25 @@ export class RedisRecordStore implements RecordStore {
     return this.#firstLoad.isWaiting ? BEING_RESTORED : undefined;
   }
 
-  put(changes: readonly StoredChange[], isAbandoned?: () => boolean): Promise<readonly string[]> {
+  async put(
+    changes: readonly StoredChange[],
+    isAbandoned?: () => boolean,
+  ): Promise<readonly string[]> {
+    if (changes.some(({ isEditOfUnknown }) => isEditOfUnknown)) await this.#refuseAfterLoss();
     return this.#redis.put(changes, isAbandoned);
+  }
+
+  /**
+   * An edit of an unknown record has no basis (`record-basis.ts`), so it would permanently replace
+   * all fields of a record that Redis has lost before this instance could read it.
+   *
+   * @throws StoreError for some seconds after a loss, unless Redis loses records all the time
+   */
+  async #refuseAfterLoss(): Promise<void> {
+    // Otherwise, the write itself could be the call that reveals the loss.
+    await this.catchUp();
+    if (this.#options.clock.monotonic() >= this.#newestReturnUntil || this.isTooSmall) return;
+    throw new StoreError('SLUICE_STORE_REPLY', MAY_RETURN, { store: 'redis' });
   }
 
   async restore(records: readonly RecordVersion[]): Promise<void> {
@@ -195,6 +220,9 @@ export class RedisRecordStore implements RecordStore {
     this.#clearRepair();
     this.#hasSeenLoss = true;
     this.#setbacks.add();
+
+    const returnWithinMs = NEWEST_RETURN_WITHIN_INTERVALS * this.#intervalMs();
+    this.#newestReturnUntil = this.#options.clock.monotonic() + returnWithinMs;
   }
 
   #isRepairDue(): boolean {
@@ -228,6 +256,10 @@ export class RedisRecordStore implements RecordStore {
   }
 
   #repairWithinMs(): number {
-    return REPAIR_WITHIN_INTERVALS * heartbeatIntervalMs(this.#options.heartbeat?.live ?? 1);
+    return REPAIR_WITHIN_INTERVALS * this.#intervalMs();
+  }
+
+  #intervalMs(): number {
+    return heartbeatIntervalMs(this.#options.heartbeat?.live ?? 1);
   }
 }
