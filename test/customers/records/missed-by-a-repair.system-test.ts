@@ -20,7 +20,11 @@ async function loseAllAfter(fleet: SlowRedisFleet, by: number, change: () => Pro
   fleet.calls.length = 0;
 }
 
-/** Lets one instance begin the write-back, and the other repeat its first pages. */
+/**
+ * Lets one instance write the records back, while the other instance repeats its first pages.
+ *
+ * @param later makes changes before the first record is back
+ */
 async function writeBackBy(fleet: SlowRedisFleet, first: number, later: () => Promise<unknown>) {
   const writtenBy = (instance: number): number =>
     fleet.calls.filter((call) => call.instance === instance).flatMap((call) => call.written).length;
@@ -28,12 +32,13 @@ async function writeBackBy(fleet: SlowRedisFleet, first: number, later: () => Pr
   // Both instances list the missing records before any record is back.
   fleet.isLate = ({ written }) => written.length > 1;
   await fleet.runUntil('both try to write', () => writtenBy(0) > 1 && writtenBy(1) > 1);
+  await fleet.finish(later());
+  await fleet.finish(Promise.all(fleet.instances.map((records) => records.catchUp())));
 
   fleet.calls.length = 0;
   fleet.isLate = ({ instance, written }) => instance !== first && written.length > 1;
   await fleet.runUntil('one is ahead', () => writtenBy(first) >= CUSTOMERS / 10);
   fleet.isLate = () => false;
-  await fleet.finish(later());
   await fleet.runUntil('the customers are back', () => fleet.written >= CUSTOMERS);
 }
 
@@ -62,7 +67,7 @@ for (const [who, first] of [
     it('a label from the moment of the loss, and a later edit of another field', async () => {
       await using fleet = await SlowRedisFleet.start(CUSTOMERS);
       const [confirming, other] = [await fleet.join(), await fleet.join()];
-      const client = String(CUSTOMERS - 1);
+      const client = String(CUSTOMERS / 2);
       await loseAllAfter(fleet, 0, () => edit(confirming, client, { label: 'ACME' }));
 
       await writeBackBy(fleet, first, async () => {
