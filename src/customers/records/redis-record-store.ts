@@ -36,7 +36,7 @@ export interface RedisRecordStoreOptions {
  * heartbeat intervals. The first repair usually leaves nothing to do for the other instances.
  */
 const REPAIR_WITHIN_INTERVALS = 5;
-/** This many heartbeat intervals after a loss, each instance has written its newest records back. */
+/** Within this many heartbeat intervals of a loss, each instance writes its newest records back. */
 const NEWEST_RETURN_WITHIN_INTERVALS = 2 * REPAIR_WITHIN_INTERVALS;
 /** The member of the sorted set of IDs whose score is the digest, as in `records.lua`. */
 const DIGEST_MEMBER = 'fingerprints';

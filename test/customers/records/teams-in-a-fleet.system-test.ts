@@ -81,6 +81,8 @@ describe('a team', () => {
     const shop = clientOf(app);
     const usage = async () => (await shop.admin('GET', '/v1/limits/monthly/usage')).text();
     await shop.ok('PUT', '/v1/customers', { customers: { a: { team: 'a' }, b: { team: 'b' } } });
+    // Right after a loss, an edit cannot create the record of a team.
+    for (const team of ['b', 'new']) await shop.ok('PUT', `/v1/teams/${team}`, {});
     await shop.useUp('a');
     await eventually('the usage is stored', async () => (await usage()).includes('"units"'));
 
