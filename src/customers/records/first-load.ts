@@ -64,7 +64,7 @@ export class FirstLoad {
 
   /** Call this for each reply of `records.lua`. */
   replied(noticeMs: number, repairedCount: number): void {
-    // Older versions of Sluice leave no notice, so only their writes show their repair.
+    // The restore of a backup and the carry-over from peers leave no notice, but only writes.
     const hasRepaired = repairedCount > (this.#repairedCount ?? repairedCount);
     this.#repairedCount = repairedCount;
     if (noticeMs > 0) this.#expectRecordsFor(noticeMs);

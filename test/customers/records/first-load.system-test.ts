@@ -62,6 +62,20 @@ describe('an instance that starts beside an emptied Redis has all customers when
     assert.equal((await fleet.join()).size, CUSTOMERS);
   });
 
+  it('if a backup is being restored', async () => {
+    await using fleet = await SlowRedisFleet.start(0);
+    const fresh = await fleet.join();
+    const restoring = await fleet.join();
+    const restored = restoring.restore(SAVED);
+    await fleet.runUntil('the first customers arrive', () => fresh.size > 0);
+
+    await fleet.runUntil('the instance has them all', () => {
+      assert.ok(fresh.awaitsFirstSync || fresh.size === CUSTOMERS);
+      return !fresh.awaitsFirstSync;
+    });
+    await fleet.finish(restored);
+  });
+
   it('if it has first taken Redis for a first install', async () => {
     await using fleet = await SlowRedisFleet.start(CUSTOMERS);
     await fleet.join();
