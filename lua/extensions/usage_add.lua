@@ -28,7 +28,6 @@ then for each entry:
 
 Reply    the number of the last stored batch. Nothing is added unless that number was ARGV[5].
 ]]
---- @include "remove_ttl"
 --- @include "mark_lost_usage"
 
 local FIRST_ENTRY_ARGUMENT = 7
@@ -61,15 +60,11 @@ local function mark_if_listed(listed_as)
   end
 end
 
--- Lists a set that has entries. An older version may have given it a TTL.
+-- Lists a set that has entries.
 local function keep_set(set, listed_as)
-  if redis.call('ZCARD', set) == 0 then
-    return
-  end
-  if not redis.call('ZSCORE', periods_key, listed_as) then
+  if redis.call('ZCARD', set) > 0 and not redis.call('ZSCORE', periods_key, listed_as) then
     redis.call('ZADD', periods_key, now + lifetime_ms, listed_as)
   end
-  remove_ttl(set)
 end
 
 local function add(set, member, amount)

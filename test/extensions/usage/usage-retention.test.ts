@@ -28,11 +28,9 @@ it('usage has no TTL, even after an older version has set one', async () => {
   await shop.use([DETAILED]);
   assert.deepEqual(ttlsIn(shop.data), [NO_TTL, NO_TTL, NO_TTL]);
 
-  for (const repair of [() => shop.use([{}]), () => shop.tidy()]) {
-    for (const key of SETS) command(shop.data, 'PEXPIRE', key, DAY_MS);
-    await repair();
-    assert.deepEqual(ttlsIn(shop.data), [NO_TTL, NO_TTL, NO_TTL]);
-  }
+  for (const key of SETS) command(shop.data, 'PEXPIRE', key, DAY_MS);
+  await shop.tidy();
+  assert.deepEqual(ttlsIn(shop.data), [NO_TTL, NO_TTL, NO_TTL]);
 });
 
 it('usage is deleted in parts when both clocks say that it has expired', async () => {

@@ -47,7 +47,7 @@ interface SyncRequest {
   readonly after: string;
   /** Whether the sender keeps its records in Redis. */
   readonly hasRedis: boolean;
-  /** Whether the sender has yet to load the records. Older versions do not send this field. */
+  /** Whether the sender has yet to load the records. */
   readonly isLoading: boolean;
 }
 
@@ -66,7 +66,7 @@ const OLDEST_PEERS = 3;
 const COPY_WAIT_MS = 1_000;
 
 const readVersions = array(readVersion);
-const readRequest = tuple(readVersions, safeInteger, text, boolean, (json) => json === true);
+const readRequest = tuple(readVersions, safeInteger, text, boolean, boolean);
 const readLoadingResponse = object({ partial: readVersions });
 
 /**

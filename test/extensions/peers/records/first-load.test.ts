@@ -75,12 +75,3 @@ test('an instance without peers waits while a listed address is silent', async (
   await net.advance(600);
   assert.ok(!fresh.awaitsFirstSync);
 });
-
-test('a peer of an older version gets a plain list from an instance that is loading', async () => {
-  const net = new PeerNet();
-  const [older, host] = [net.host('older:1'), net.host('a:1')];
-  launch(net, host, ['off:1']);
-
-  const response = host.receiver?.request(older.self, Buffer.from('[[],0,"",false]'));
-  assert.equal(String(response), '[]');
-});

@@ -61,8 +61,8 @@ test('malformed records of a peer are invalid input, and change nothing', async 
   const receiver = receive.mock.calls[0]?.arguments[0];
   assert.ok(receiver);
 
-  const malformedFields = ['[[],0,5,false]', '[[],0,""]'];
-  const malformedRecords = ['[[null],0,"",false]', '[[["b:a",1,{}],[5]],0,"",false]'];
+  const malformedFields = ['[[],0,5,false,false]', '[[],0,""]'];
+  const malformedRecords = ['[[null],0,"",false,false]', '[[["b:a",1,{}],[5]],0,"",false,false]'];
   const texts = ['', 'null', '[]', ...malformedFields, ...malformedRecords];
   for (const text of texts) {
     assert.throws(() => receiver.request(host.membership.self, Buffer.from(text)), WireError, text);
