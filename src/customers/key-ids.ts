@@ -12,19 +12,17 @@
  */
 import assert from 'node:assert/strict';
 import { IPV6_BITS } from '../base/network/ip-address.ts';
+import { HASHED } from '../base/text/key-format.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { isSecret, KeyReader } from '../request/keys/key.ts';
 import { hashPlain } from '../request/keys/key-hash.ts';
-import { clientId, idOfValue, idPrefixOf } from './client-id.ts';
+import { clientId, clientWithValue, idPrefixOf } from './client-id.ts';
 import type { Records } from './records/records.ts';
 
 /** Returns the usual ID of a key as requests contain it, and then its plain ID if that differs. */
 export function possibleIdsOf(source: KeySource, literalKey: string): readonly string[] {
-  const usual = idOfValue(source, literalKey);
-  if (!isSecret(source) || literalKey === '') return [usual];
-
-  const text = new KeyReader([[source]], IPV6_BITS).textOf([literalKey]);
-  return [...new Set([usual, idPrefixOf(source) + hashPlain(text)])];
+  const client = clientWithValue(source, literalKey);
+  return typeof client === 'string' ? [client] : client.ids;
 }
 
 /**
@@ -34,7 +32,7 @@ export function possibleIdsOf(source: KeySource, literalKey: string): readonly s
 export function possibleIdsOfClient(client: ClientPattern): readonly string[] {
   const { source, value } = client;
   const written = clientId(client);
-  if (!isSecret(source)) return [written];
+  if (!isSecret(source) || HASHED.test(value)) return [written];
 
   const text = new KeyReader([[source]], IPV6_BITS).normalize(value).replaceAll('%2A', '*');
   const plain = text.includes('%') ? [idPrefixOf(source) + hashPlain(text)] : [];

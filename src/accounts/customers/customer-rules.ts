@@ -42,8 +42,8 @@ export interface CustomerRequest {
 /** What the entries of one import know about each other. */
 export interface Batch {
   readonly teams: NewTeams;
-  /** Returns the IDs of the entries that have a label. */
-  withLabel(label: string): IteratorObject<string>;
+  /** Returns the ID of an entry that has a label, other than the entry with the ID `own`. */
+  withLabel(label: string, own: string): string | undefined;
 }
 
 /** The change of a customer. */
@@ -80,7 +80,7 @@ export function customerChange(request: CustomerRequest, state: AccountState): C
     kept,
     ...(keepsFields && { fields: Object.keys(fields) }),
     compute() {
-      const refused = refuses.find((each) => isInState(id, each, records));
+      const refused = refusedStateOf(id, mode, records);
       if (refused !== undefined) throw refusalOf(refused, request);
       return withFields(readKept() ?? {}, fields);
     },
@@ -91,11 +91,19 @@ export function customerChange(request: CustomerRequest, state: AccountState): C
   };
 }
 
-function isInState(id: ClientRecordId, state: RecordState, records: Records): boolean {
-  if (state === 'rotated') return records.ofClient('rotation', id.client) !== undefined;
-  if (records.read(id) !== undefined) return state === 'existing';
-  if (records.has(id)) return state === 'expired';
-  return state === (records.isDeleted(id) ? 'removed' : 'new');
+/** Returns the state of a customer in which a mode refuses the change, if there is one. */
+function refusedStateOf(id: ClientRecordId, mode: Mode, records: Records): RecordState | undefined {
+  const { refuses = [] } = MODES[mode];
+  const isRotated = records.ofClient('rotation', id.client) !== undefined;
+  if (isRotated && refuses.includes('rotated')) return 'rotated';
+
+  const state = stateOf(id, records);
+  return refuses.includes(state) ? state : undefined;
+}
+
+function stateOf(id: ClientRecordId, records: Records): RecordState {
+  if (records.has(id)) return records.read(id) === undefined ? 'expired' : 'existing';
+  return records.isDeleted(id) ? 'removed' : 'new';
 }
 
 function refusalOf(state: RecordState, { name, mode }: CustomerRequest): ProblemError {
@@ -146,7 +154,7 @@ export function checkNewName(
   if (name.possibleIds.length > 1) requireRecords(records);
   if (bare === undefined) return;
 
-  const imported = batch?.withLabel(bare).filter((each) => each !== id);
+  const imported = batch?.withLabel(bare, id);
   refuseLabel({ value: bare, source: client.source, isSecret: isLiteral }, records, imported);
   requireLabels(records);
   if (mode === 'import') refuse(proseKeyErrorOf(bare));

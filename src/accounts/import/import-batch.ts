@@ -3,6 +3,7 @@
 import type { Clock } from '../../base/clock.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { comparableLabel } from '../../customers/records/labels.ts';
+import type { Customer } from '../../customers/records/record.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AccountState, Operator } from '../account-state.ts';
 import type { Batch, CustomerChange, CustomerRequest } from '../customers/customer-rules.ts';
@@ -24,14 +25,16 @@ export function batchOf<Entry>(
     const label = labelOf(entry);
     return typeof label === 'string' ? comparableLabel(label) : undefined;
   });
-  const validIdOf = (entry: Entry): string[] => {
-    const id = orRefusal(() => idOf(entry));
-    return typeof id === 'string' ? [id] : [];
-  };
 
   return {
     teams: new Map(),
-    withLabel: (label) => (byLabel.get(comparableLabel(label)) ?? []).values().flatMap(validIdOf),
+    withLabel(label, own) {
+      for (const entry of byLabel.get(comparableLabel(label)) ?? []) {
+        const id = orRefusal(() => idOf(entry));
+        if (typeof id === 'string' && id !== own) return id;
+      }
+      return undefined;
+    },
   };
 }
 
@@ -43,10 +46,11 @@ export function checkedChange(
   request: CustomerRequest,
   operator: Operator,
   state: AccountState,
-): CustomerChange {
+): { readonly change: CustomerChange; readonly value: Customer } {
   const change = customerChange(request, state);
-  requireScopeToLeaveTeam(change.id, change.compute(), operator, state);
-  return change;
+  const value = change.compute();
+  requireScopeToLeaveTeam(change.id, value, operator, state);
+  return { change, value };
 }
 
 /** Checks each entry. Requests are served in between. */

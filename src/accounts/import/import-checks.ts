@@ -75,12 +75,13 @@ function checkCustomer(entry: CustomerEntry, context: ImportContext): CheckedEnt
   const client = name.id;
   const current = state.records.ofClient('customer', client);
   const fields = differingFields(entry, current, CUSTOMER_FIELDS);
-  const change = orRefusal(() =>
+  const checked = orRefusal(() =>
     checkedChange({ name, fields, mode: 'import', batch }, operator, state),
   );
-  if (change instanceof ProblemError) return { result: invalidResult(change, entry, client) };
+  if (checked instanceof ProblemError) return { result: invalidResult(checked, entry, client) };
 
-  const record = { ...change.id, value: change.compute() };
+  const { change, value } = checked;
+  const record = { kind: 'customer', client, value } as const;
   const result = {
     ...resultOf(client, current, fields),
     ...warningsOf(record, change.warnings, state),

@@ -91,7 +91,11 @@ async function changesOf(
     refuseRepeatedField(entry.json, fields);
 
     const name = nameOf(entry);
-    const change = checkedChange({ name, fields, mode: 'bulkReplacement', batch }, operator, deps);
+    const { change } = checkedChange(
+      { name, fields, mode: 'bulkReplacement', batch },
+      operator,
+      deps,
+    );
     const first = changes.get(name.id) ?? change;
     if (first !== change && !isDeepStrictEqual(first.compute(), fields)) {
       throw invalid(

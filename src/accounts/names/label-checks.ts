@@ -23,17 +23,16 @@ interface BareValue {
 }
 
 /**
- * @param imported the IDs of the other customers in the same request that have this label
+ * @param imported the ID of another customer in the same request that has this label
  * @throws ProblemError 400 if the value is the label of a customer
  */
 export function refuseLabel(
   { value, source, isSecret }: BareValue,
   records: Records,
-  imported: Iterable<string> = [],
+  imported?: string,
 ): void {
-  const other =
-    labeledCustomer(records.customersWithLabel(value), records) ??
-    labeledCustomer(imported, records);
+  const ofImport = imported && `the customer ${imported}`;
+  const other = labeledCustomer(records.customersWithLabel(value), records) ?? ofImport;
   if (other === undefined) return;
 
   const name = formatSource(source);

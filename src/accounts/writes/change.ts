@@ -33,6 +33,8 @@ export type FieldChanges<Value> = { readonly [Field in keyof Value]?: Value[Fiel
 
 /** Returns a value with changed fields. The other fields stay. */
 export function withFields<Value extends object>(value: Value, fields: FieldChanges<Value>): Value {
-  const all = Object.entries({ ...value, ...fields });
-  return Object.fromEntries(all.filter(([, each]) => each !== null)) as Value;
+  const all = { ...value, ...fields };
+  // This is the fast path for an import, most of whose rows remove no field.
+  if (!Object.values(fields).includes(null)) return all as Value;
+  return Object.fromEntries(Object.entries(all).filter(([, each]) => each !== null)) as Value;
 }

@@ -48,8 +48,10 @@ export class NameIndex {
    * @param among skips IDs before their names are read
    */
   idsWith(name: string, among?: (id: string) => boolean): IteratorObject<string> {
+    const known = this.#ids.get(this.#hashOf(name));
+    if (known === undefined) return [].values();
+
     const wanted = this.#comparable(name);
-    const known = this.#ids.get(this.#hashOf(name)) ?? [];
     const candidates = typeof known === 'string' ? [known] : known;
     return candidates.values().filter((id) => {
       if (among?.(id) === false) return false;

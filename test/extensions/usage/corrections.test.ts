@@ -1,7 +1,7 @@
 /** Adjustments and acknowledgments in the usage list, on a simulated Redis whose months pass. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { idOfValue } from '../../../src/customers/client-id.ts';
+import { clientId } from '../../../src/customers/client-id.ts';
 import { teamId } from '../../../src/customers/records/team-id.ts';
 import type { AdjustmentsResult } from '../../../src/extensions/usage/adjustment-schema.ts';
 import type { Reply } from '../../support/clients/http.ts';
@@ -10,7 +10,8 @@ import { startShop, unitsOf } from './usage-shop.ts';
 type Shop = Awaited<ReturnType<typeof startShop>>;
 
 const BY_KEY = { key: 'header:x-api-key' };
-const idOf = (key: string): string => idOfValue({ kind: 'header', name: 'x-api-key' }, key);
+const idOf = (key: string): string =>
+  clientId({ source: { kind: 'header', name: 'x-api-key' }, value: key });
 const rowKeyOf = (key: string): string => idOf(key).replace('credential=', '');
 
 function register(shop: Shop, key: string, value: object): Promise<void> {
