@@ -34,7 +34,7 @@ export async function refuseOrphanedRecords(
   changed: Pick<Config, 'limits'>,
   records: Records,
 ): Promise<void> {
-  const keptPlans = planNamesOf(changed);
+  const keptPlans = planNamesOf(changed).difference(replacedPlansOf(running, changed));
   const removedPlans = planNamesOf(running).difference(keptPlans);
   const addedLimits = [...changed.limits.keys()].filter((name) => !running.limits.has(name));
   const removedLimits = [...running.limits.keys()].filter((name) => !changed.limits.has(name));
@@ -60,6 +60,19 @@ export async function refuseOrphanedRecords(
     const change = `adds ${named('limit', addedLimits)} and removes the limit ${limit}`;
     throw refusal(`${change}, which has overrides from the admin API`, LIMIT_HINT);
   }
+}
+
+/** Returns the plans that some limit loses while it gets another plan, as in a rename. */
+function replacedPlansOf(
+  running: Pick<Config, 'limits'>,
+  changed: Pick<Config, 'limits'>,
+): Set<string> {
+  const replaced = changed.limits.values().flatMap(({ name, plans }) => {
+    const before = new Set(running.limits.get(name)?.plans.keys());
+    const after = new Set(plans.keys());
+    return after.isSubsetOf(before) ? [] : before.difference(after);
+  });
+  return new Set(replaced);
 }
 
 function refusal(change: string, hint: string): SluiceError {

@@ -27,12 +27,17 @@ export function showRecord(id: RecordId, reply: FastifyReply, records: Records):
  * is stored even if the record is unknown, because Redis may have lost the record, and another
  * instance may be about to write it back.
  *
+ * @param idOf returns the ID, which can depend on the latest records
  * @throws ProblemError 404 if there was no such record, and 503 if the instance cannot know that
  */
-export async function removeRecord(request: FastifyRequest, id: RecordId, deps: AccountsDeps) {
-  const removal = () => ({ ...removalOf(id, deps), wasRemoved: deps.records.isDeleted(id) });
-  const written = await writeRecord(request, 'removal', removal, deps);
+export async function removeRecord(
+  request: FastifyRequest,
+  idOf: () => RecordId,
+  deps: AccountsDeps,
+) {
+  const written = await writeRecord(request, 'removal', () => removalOf(idOf(), deps), deps);
   const { before, change, outcome } = written;
+  const { id } = change;
   if (before !== undefined) return { ...before, ...outcome };
 
   // This is the repetition for which the 503 of an unconfirmed removal asks.
@@ -45,9 +50,15 @@ export async function removeRecord(request: FastifyRequest, id: RecordId, deps: 
   throw noSuchRecord(id);
 }
 
-function removalOf(id: RecordId, { records }: AccountState): Change<RecordValue> {
+interface Removal extends Change<RecordValue> {
+  /** Whether an earlier request has removed the record. */
+  readonly wasRemoved: boolean;
+}
+
+function removalOf(id: RecordId, { records }: AccountState): Removal {
   return {
     id,
+    wasRemoved: records.isDeleted(id),
     compute: () => null,
     isUnconditional: true,
     effects: () =>

@@ -7,8 +7,8 @@
  * `=`, `,`, `%`, a space or a character outside printable ASCII.
  *
  * A key has its plain ID if a customer has had that ID, and none has had the usual ID. The ID in
- * use identifies the customer, and names the counters and the usage of the key. A block applies
- * under both IDs, but a rotation or a team only under the ID in use.
+ * use identifies the customer, and names the counters and the usage of the key. A request is
+ * refused by a block under either ID, but by a rotation or a team only under the ID in use.
  */
 import assert from 'node:assert/strict';
 import { IPV6_BITS } from '../base/network/ip-address.ts';

@@ -80,6 +80,23 @@ describe('a reload that removes a plan', () => {
     assert.equal(await reload(shop), '');
   });
 
+  it('fails if one limit renames a plan that another limit keeps', async () => {
+    const withMonthlyPlans = (...names: string[]) => ({
+      routes: [{ respond: {}, limits: ['monthly', 'burst'] }],
+      limits: {
+        ...(withPlans(...names) as { limits: object }).limits,
+        burst: { ...BY_KEY, rate: '9/1s', plans: { pro: {}, max: {} } },
+      },
+    });
+    await using shop = await startTeamShop(withMonthlyPlans('pro', 'max'));
+    await shop.ok('PUT', '/v1/customers/a', { team: 'acme', plan: 'pro' });
+
+    edit(shop.app.configFile, withMonthlyPlans('business', 'max'));
+    assert.match(await reload(shop), /removes the plan pro/);
+    edit(shop.app.configFile, withMonthlyPlans('max'));
+    assert.equal(await reload(shop), '');
+  });
+
   it('knows what another instance has just changed, and ignores an older loss', async () => {
     await using redis = await startRedis();
     const shared = { ...TEAM_SHOP, redis: { url: redis.url, timeout: PATIENCE } };

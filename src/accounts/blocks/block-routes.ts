@@ -100,6 +100,7 @@ function addBlocking(app: AdminApp, deps: AccountsDeps, topKeys: TopKeySearch): 
     const { params, query, body } = request;
     const name = readName('block', params.client, deps);
     const listing = listingRequestOf(request, name, topKeys, deps);
+    // The rules run first, because no newer record could change the 409 that asks to confirm.
     const change = await blockChange(listing, query.confirmed === 'true', deps);
     if (query.dryRun === 'true') return blockResponse(records.read(change.id), body, {});
 

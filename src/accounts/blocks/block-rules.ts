@@ -52,7 +52,7 @@ export async function blockChange(
     effects: () => [
       ...emptyTeamWarnings(name.id, operator, state),
       ...unknownKeyWarnings(name.id, operator, state),
-      ...refusedOldKeyWarnings(name.id, 'block', records),
+      ...(operator.may(CUSTOMER_READERS) ? refusedOldKeyWarnings(name.id, 'block', records) : []),
     ],
   };
 }

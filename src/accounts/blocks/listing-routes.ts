@@ -1,4 +1,4 @@
-/** The routes that blocks and exemptions share: the list, and the GET of one record. */
+/** The routes for exemptions, and those that blocks share with them: the list, and the GET. */
 
 import { Type } from 'typebox';
 import type { AdminApp } from '../../admin/admin-server.ts';
@@ -151,14 +151,12 @@ export function exemptionRoutes(app: AdminApp, deps: AccountsDeps, topKeys: TopK
       response: boundedResponsesOf(Changed),
     }),
     async (request) => {
-      const name = readName('exemption', request.params.client, deps);
-      await checkListing('exemption', listingRequestOf(request, name, topKeys, deps), deps);
-
-      const change = {
-        id: recordIdOf('exemption', name, deps.records),
-        compute: () => request.body,
+      const prepare = async () => {
+        const name = readName('exemption', request.params.client, deps);
+        await checkListing('exemption', listingRequestOf(request, name, topKeys, deps), deps);
+        return { id: { kind: 'exemption', client: name.id } as const, compute: () => request.body };
       };
-      const { after, outcome } = await writeRecord(request, 'replacement', () => change, deps);
+      const { after, outcome } = await writeRecord(request, 'replacement', prepare, deps);
       return { ...after, ...outcome };
     },
   );
@@ -168,7 +166,7 @@ export function exemptionRoutes(app: AdminApp, deps: AccountsDeps, topKeys: TopK
     changeOptions('delete exemption', `Remove ${subject}`, ['all'], Changed, { params }),
     (request) => {
       const name = readName('exemption', request.params.client, deps);
-      return removeRecord(request, recordIdOf('exemption', name, deps.records), deps);
+      return removeRecord(request, () => recordIdOf('exemption', name, deps.records), deps);
     },
   );
 }

@@ -103,7 +103,7 @@ export function customerRoutes(app: AdminApp, deps: AccountsDeps): void {
   app.delete(
     URL,
     changeOptions('delete customer', `Remove ${SUBJECT}`, SCOPES, Changed, { params }),
-    (request) => removeRecord(request, idOf(request.params.client), deps),
+    (request) => removeRecord(request, () => idOf(request.params.client), deps),
   );
 }
 

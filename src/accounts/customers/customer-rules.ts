@@ -25,7 +25,6 @@ import { checkTeamName } from '../teams/team-names.ts';
 import type { Change, FieldChanges } from '../writes/change.ts';
 import { withFields } from '../writes/change.ts';
 import { checkExpiry, checkPlan, refuse } from '../writes/field-rules.ts';
-import { requireRecords } from '../writes/latest-records.ts';
 import type { Mode, RecordState } from '../writes/modes.ts';
 import { MODES } from '../writes/modes.ts';
 import { customerWarnings } from './customer-warnings.ts';
@@ -69,7 +68,7 @@ export function customerChange(request: CustomerRequest, state: AccountState): C
   const { refuses = [], keepsFields } = MODES[mode];
   const id = { kind: 'customer', client: name.id } as const;
 
-  // Errors about fields contain the ID, which is only then known not to be a plain API key.
+  // The name comes first, because errors about fields contain the ID, which it could reveal.
   if (!refuses.includes('new') && records.read(id) === undefined) checkNewName(request, state);
   const warnings = checkFields(request, state);
 
@@ -108,7 +107,7 @@ function stateOf(id: ClientRecordId, records: Records): RecordState {
 
 function refusalOf(state: RecordState, { name, mode }: CustomerRequest): ProblemError {
   const renew = 'renew the customer with sluice customer set --expires';
-  if (mode === 'import') {
+  if (MODES[mode].isFromSheet) {
     if (state === 'rotated') {
       return invalid('this key has been rotated', 'use its new key, or delete the row');
     }
@@ -149,15 +148,12 @@ export function checkNewName(
   if (isLiteral) refuse(literalKeyErrorOf(client));
   else checkWrittenName(name, state.config());
 
-  if (records.has({ kind: 'customer', client: id })) return;
-  // The key may already be registered under its other ID.
-  if (name.possibleIds.length > 1) requireRecords(records);
-  if (bare === undefined) return;
+  if (bare === undefined || records.has({ kind: 'customer', client: id })) return;
 
   const imported = batch?.withLabel(bare, id);
   refuseLabel({ value: bare, source: client.source, isSecret: isLiteral }, records, imported);
   requireLabels(records);
-  if (mode === 'import') refuse(proseKeyErrorOf(bare));
+  if (MODES[mode].isFromSheet) refuse(proseKeyErrorOf(bare));
 }
 
 function checkWrittenName({ client, bare }: ClientName, { customers = [] }: Config): void {
@@ -194,7 +190,7 @@ function checkFields(
 
   if (team === undefined) return [];
   if (
-    mode === 'import' &&
+    MODES[mode].isFromSheet &&
     isSameNumber(state.records.ofClient('customer', name.id)?.team ?? '', team)
   ) {
     throw invalid(

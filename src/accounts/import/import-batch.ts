@@ -26,15 +26,24 @@ export function batchOf<Entry>(
     return typeof label === 'string' ? comparableLabel(label) : undefined;
   });
 
+  // Thousands of entries can ask for one label, and each ID costs a hash.
+  const idsByLabel = new Map<string, string[]>();
+  const idsWith = (label: string): string[] => {
+    const named = byLabel.get(label);
+    if (named === undefined) return [];
+
+    const ids = idsByLabel.get(label) ?? [...new Set(named.flatMap(validIdOf))];
+    idsByLabel.set(label, ids);
+    return ids;
+  };
+  const validIdOf = (entry: Entry): string[] => {
+    const id = orRefusal(() => idOf(entry));
+    return typeof id === 'string' ? [id] : [];
+  };
+
   return {
     teams: new Map(),
-    withLabel(label, own) {
-      for (const entry of byLabel.get(comparableLabel(label)) ?? []) {
-        const id = orRefusal(() => idOf(entry));
-        if (typeof id === 'string' && id !== own) return id;
-      }
-      return undefined;
-    },
+    withLabel: (label, own) => idsWith(comparableLabel(label)).find((id) => id !== own),
   };
 }
 

@@ -1,6 +1,6 @@
 /**
  * Reads the name in a request for one record. Such a name is always a key, a hash or an ID, and
- * never a label, because a change must not depend on which other records exist.
+ * never a label, because several customers can have one label.
  */
 
 import { invalid } from '../../admin/problems.ts';

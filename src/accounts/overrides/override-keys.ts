@@ -102,6 +102,7 @@ function refusePlainKey({ text, sources }: Part, { records, config }: AccountSta
   const idsAsKey = customers
     .filter(isSecret)
     .flatMap((source) => possibleIdsOfClient({ source, value: text }));
+  if (idsAsKey.length > 0) requireLabels(records);
   if (!idsAsKey.some((id) => hasBeenRegistered(id, records))) return;
   if (isKnownTeam(clientId({ source: first, value: text }), records)) return;
 

@@ -43,7 +43,7 @@ export function overrideRoutes(app: AdminApp, deps: AccountsDeps): void {
     async (request) => {
       const named = { ...readOverrideName(request.params, deps), value: request.body };
       const prepare = () => overrideChange(named, deps);
-      const { after, outcome } = await writeRecord(request, 'replacement', prepare, deps);
+      const { after, outcome } = await writeRecord(request, 'override', prepare, deps);
       return { ...after, ...outcome };
     },
   );
@@ -51,7 +51,7 @@ export function overrideRoutes(app: AdminApp, deps: AccountsDeps): void {
   app.delete(
     URL,
     changeOptions('delete override', `Remove ${SUBJECT}`, ['all'], Changed, { params }),
-    (request) => removeRecord(request, storedIdOf(request.params, deps), deps),
+    (request) => removeRecord(request, () => storedIdOf(request.params, deps), deps),
   );
 }
 

@@ -33,15 +33,16 @@ export interface Inheritance {
   readonly warnings: readonly string[];
 }
 
+const NOTHING_TO_KEEP = 'the old key has no block under this ID, so the new key is not blocked';
 const HOW_TO_CHOOSE =
   'for a debt, send block: keep (--keep-block); for a leak, send block: lift (--lift-block)';
 
 /**
- * Returns the records for the new key.
+ * Returns the records for the new key. A block under another ID of the old key counts, too.
  * @throws ProblemError 409 if the old key is shut out, and the choice is missing or impossible
  */
 export async function inheritanceOf(
-  keys: KeyPair,
+  keys: KeyPair & { readonly otherOldIds: readonly string[] },
   choice: BlockChoice | undefined,
   state: AccountState,
 ): Promise<Inheritance> {
@@ -55,13 +56,17 @@ export async function inheritanceOf(
     warnings.push(...copies.warnings, ...fileOverrideWarnings(limit, keys, state));
   }
 
-  const block = state.records.ofClient('block', keys.oldKey);
+  const blocks = [keys.oldKey, ...keys.otherOldIds].map((id) =>
+    state.records.ofClient('block', id),
+  );
+  const block = blocks.find((each) => each !== undefined);
   const hasDenial = overrides.some(({ value }) => value.deny);
-  checkChoice(keys, choice, { isBlocked: block !== undefined, hasDenial }, state);
+  const isShutOut = checkChoice(keys, choice, { isBlocked: block !== undefined, hasDenial }, state);
 
   if (isExempt(keys.oldKey, state) && !isExempt(keys.newKey, state)) {
     warnings.push('the old key is exempt from all limits, and the new key is not');
   }
+  if (choice === 'keep' && !isShutOut) warnings.push(NOTHING_TO_KEEP);
   if (choice === 'keep') return { block, overrides, warnings };
   return { block: undefined, overrides: overrides.filter(({ value }) => !value.deny), warnings };
 }
@@ -90,6 +95,7 @@ export function hasBlock(client: string, state: AccountState): boolean {
 
 /**
  * A block may stand for a leak, which a rotation settles, or for a debt, which it must not settle.
+ * @returns whether the old key is shut out
  * @throws ProblemError 409 if the choice is missing or impossible
  */
 function checkChoice(
@@ -97,11 +103,11 @@ function checkChoice(
   choice: BlockChoice | undefined,
   { isBlocked, hasDenial }: { readonly isBlocked: boolean; readonly hasDenial: boolean },
   state: AccountState,
-): void {
+): boolean {
   const isInFile = isShutOutByFile(oldKey, state);
   const isKeyShutOut = isBlocked || hasDenial || isInFile;
   const team = blockedTeamOf(oldKey, state.records, state.config());
-  if (!isKeyShutOut && team === undefined) return;
+  if (!isKeyShutOut && team === undefined) return false;
 
   if (!isKeyShutOut && choice !== 'keep') {
     throw refusal(
@@ -121,6 +127,7 @@ function checkChoice(
       'block the customer with sluice block too, and repeat the rotation',
     );
   }
+  return true;
 }
 
 function isShutOutByFile(client: string, state: AccountState): boolean {

@@ -4,8 +4,7 @@ import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { AdminApp } from '../../admin/admin-server.ts';
 import { problems } from '../../admin/openapi-problems.ts';
-import { conflict, invalid } from '../../admin/problems.ts';
-import { DAY_MS, DURATION_HINT, parseDuration } from '../../base/units.ts';
+import { conflict } from '../../admin/problems.ts';
 import { rotationStateOf } from '../../customers/rotations.ts';
 import { blockedTeamOf } from '../../customers/team-blocks.ts';
 import { CUSTOMER_READERS } from '../account-state.ts';
@@ -30,6 +29,7 @@ import { hasBlock, restartedLimits } from './rotation-inheritance.ts';
 import {
   checkRotatable,
   notRotated,
+  parseGrace,
   planRotation,
   rotationWarnings,
   unrotation,
@@ -37,8 +37,6 @@ import {
 import { RotationSchema } from './rotation-schema.ts';
 
 const ROTATION_URL = '/v1/customers/:client/rotation';
-/** A longer grace period is a mistake, and its end may not even be a date. */
-const MAX_GRACE_DAYS = 3_650;
 
 const Request = Type.Object(
   {
@@ -95,14 +93,14 @@ function addRotation(app: AdminApp, deps: AccountsDeps): void {
     const { records } = deps;
     const { key, source, grace, block } = request.body;
     const operator = operatorOf(request, deps);
-    const readClient = () => readName('customer', request.params.client, deps).id;
+    const readCustomer = () => readName('customer', request.params.client, deps);
     requireEnforcement('rotations', deps.config());
-    checkRotatable(readClient(), operator, deps);
+    checkRotatable(readCustomer().id, operator, deps);
     const graceMs = parseGrace(grace);
 
     const prepare = () => {
       const name = readKey(key, source, deps);
-      return planRotation({ client: readClient(), name, graceMs, block, operator }, deps);
+      return planRotation({ customer: readCustomer(), name, graceMs, block, operator }, deps);
     };
     const written = await write(request, 'rotation', prepare, deps);
     const { oldKey, newKey, inheritance } = written.plan;
@@ -124,16 +122,6 @@ function addRotation(app: AdminApp, deps: AccountsDeps): void {
       ...outcome,
     };
   });
-}
-
-/** @throws ProblemError 400 if the text is not a duration, or is too long */
-function parseGrace(text: string): number {
-  const ms = parseDuration(text);
-  if (ms === undefined) throw invalid('the grace period is not a duration', DURATION_HINT);
-  if (ms > MAX_GRACE_DAYS * DAY_MS) {
-    throw invalid('the grace period is too long', `use at most ${MAX_GRACE_DAYS}d`);
-  }
-  return ms;
 }
 
 function addLookup(app: AdminApp, deps: AccountsDeps): void {

@@ -13,6 +13,7 @@
  */
 
 import { conflict, invalid } from '../../admin/problems.ts';
+import { DAY_MS, DURATION_HINT, parseDuration } from '../../base/units.ts';
 import { writtenId } from '../../customers/client-id.ts';
 import type { Listing, RecordId, RecordValue, Rotation } from '../../customers/records/record.ts';
 import { isStricter } from '../../customers/records/revocation-rules.ts';
@@ -27,12 +28,14 @@ import type { Change, WritePlan } from '../writes/change.ts';
 import type { BlockChoice, Inheritance, KeyPair } from './rotation-inheritance.ts';
 import { hasBlock, inheritanceOf } from './rotation-inheritance.ts';
 
+/** A longer grace period is a mistake, and its end may not even be a date. */
+const MAX_GRACE_DAYS = 3_650;
 const BLOCK_OF_OLD_KEY: Listing = { reason: 'rotated without a grace period' };
 
 /** What an entrance has parsed. */
 export interface RotationRequest {
-  /** The ID of the customer. */
-  readonly client: string;
+  readonly customer: ClientName;
+  /** The new key. */
   readonly name: ClientName;
   readonly graceMs: number;
   readonly block: BlockChoice | undefined;
@@ -45,6 +48,16 @@ export interface RotationPlan extends WritePlan, KeyPair {
   readonly inheritance: Inheritance | undefined;
   /** The keys that the old key has replaced, and whose grace periods this rotation may shorten. */
   readonly earlierKeys: readonly string[];
+}
+
+/** @throws ProblemError 400 if the text is not a duration, or is too long */
+export function parseGrace(text: string): number {
+  const ms = parseDuration(text);
+  if (ms === undefined) throw invalid('the grace period is not a duration', DURATION_HINT);
+  if (ms > MAX_GRACE_DAYS * DAY_MS) {
+    throw invalid('the grace period is too long', `use at most ${MAX_GRACE_DAYS}d`);
+  }
+  return ms;
 }
 
 /** @throws ProblemError 403 if the token may not block a customer, and 400 for an IP address */
@@ -65,10 +78,10 @@ export async function planRotation(
   state: AccountState,
 ): Promise<RotationPlan> {
   const { records } = state;
-  const { client, name, graceMs } = request;
+  const { customer, name, graceMs } = request;
 
   // After a rotation, the label names the new key, so a repeated command arrives with that ID.
-  const oldKey = client === name.id ? records.predecessorOf(name.id) : client;
+  const oldKey = customer.id === name.id ? records.predecessorOf(name.id) : customer.id;
   if (oldKey === undefined) throw invalid('the new key equals the old key', 'generate a new key');
 
   const keys = { oldKey, newKey: name.id };
@@ -92,7 +105,7 @@ export async function planRotation(
 /** Resolves with what the new key gets, or with undefined if the rotation is a repetition. */
 async function checkRotation(
   keys: KeyPair,
-  { name, block, operator }: RotationRequest,
+  { customer, name, block, operator }: RotationRequest,
   state: AccountState,
 ): Promise<Inheritance | undefined> {
   const { records } = state;
@@ -116,7 +129,8 @@ async function checkRotation(
     for (const id of name.possibleIds) refuseUsedKey(id, state);
   }
 
-  const inheritance = await inheritanceOf(keys, block, state);
+  const otherOldIds = customer.id === oldKey ? customer.possibleIds : [];
+  const inheritance = await inheritanceOf({ ...keys, otherOldIds }, block, state);
   if (inheritance.overrides.length > 0) {
     operator.requireScope('all', 'the key has overrides, which a rotation copies');
   }

@@ -1,7 +1,7 @@
 /** What the rules of a kind of record hand to `write.ts`. */
 
 import type { RecordValue } from '../../customers/records/record.ts';
-import type { RecordUpdate } from '../../customers/records/record-updates.ts';
+import type { RecordUpdate, UpdatedRecord } from '../../customers/records/record-updates.ts';
 import type { ProblemError } from '../../http/problems/problem-error.ts';
 
 /** Changes that are checked or logged in one iteration of the event loop. */
@@ -26,6 +26,18 @@ export interface WritePlan {
   readonly skipsSave?: boolean;
   /** Returns the error for a failure after the first step has been stored. */
   interruptedBy?(cause: ProblemError): ProblemError;
+}
+
+/** What a write has done. */
+export interface Written<Plan extends WritePlan> {
+  readonly plan: Plan;
+  readonly updated: readonly UpdatedRecord<RecordValue>[];
+  /** Whether the write has passed although the instance may lack changes of other instances. */
+  readonly mayBeOutdated: boolean;
+  /** Whether a replica of Redis has confirmed a revocation. */
+  readonly isReplicated: boolean;
+  /** The warning that the data file could not be saved, if that is so. */
+  readonly saveWarnings: readonly string[];
 }
 
 /** New values for some fields of a record. `null` removes a field. */

@@ -5,6 +5,7 @@
  * next request is often faster. Fetching before each request would be simple, but one peer that
  * hangs would then stop all signups and delay all blocks. So the records in memory decide, unless
  * the answer is a 404 or a 409, or depends on more than the one record that the store compares.
+ * `modes.ts` states the need of each entrance, and `needOf` in `write.ts` that of single changes.
  */
 import { CONFLICT, NOT_FOUND } from '../../base/network/statuses.ts';
 import type { Records } from '../../customers/records/records.ts';
@@ -22,7 +23,7 @@ export type Need = 'ifRefused' | 'ifPossible' | 'always';
 /** The result of {@link onLatestRecords}. */
 interface Decided<Result> {
   readonly result: Result;
-  /** Whether a fetch has failed, or the instance has not loaded its records yet. */
+  /** Whether a fetch was needed, and has failed or has not completed the first load. */
   readonly mayBeOutdated: boolean;
 }
 

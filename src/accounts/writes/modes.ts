@@ -15,14 +15,16 @@ export interface ModeRules {
   readonly waitsForLoad?: true;
   /** The bound on the size of the records that applies, if any. See `record-room.ts`. */
   readonly room?: 'single' | 'import';
-  /** Is set if the request changes several records, so it has no `ETag`. It names the request. */
-  readonly batchName?: string;
+  /** Whether the request changes several records, so that it has no `ETag`. */
+  readonly isBatch?: true;
   /** The states of a customer in which the change is refused. */
   readonly refuses?: readonly RecordState[];
   /** Whether a customer keeps the fields that the request does not name. */
   readonly keepsFields?: true;
   /** Whether an `expires` in the past ends a customer. Otherwise, it is refused as a mistake. */
   readonly mayEndCustomer?: true;
+  /** Whether the values come from a spreadsheet, whose typical damage is refused. */
+  readonly isFromSheet?: true;
 }
 
 const SINGLE = { latest: 'ifRefused', waitsForLoad: true, room: 'single' } as const;
@@ -34,13 +36,13 @@ const TABLE = {
   edit: { ...SINGLE, keepsFields: true, refuses: ['new', 'removed', 'expired'] },
   /** `PATCH` of a customer, with `expires`. */
   renewal: { ...SINGLE, keepsFields: true, refuses: ['new', 'removed'] },
-  /** `PUT` of a customer, an exemption or an override. */
+  /** `PUT` of a customer or an exemption. */
   replacement: { latest: 'ifRefused', room: 'single', mayEndCustomer: true },
   /** `PUT /v1/customers`, which is a replacement for each entry. */
   bulkReplacement: {
     latest: 'ifPossible',
     room: 'import',
-    batchName: 'an import',
+    isBatch: true,
     mayEndCustomer: true,
   },
   /** `POST /v1/customers/import`. An old file must not revive a key, or change a rotated one. */
@@ -48,16 +50,19 @@ const TABLE = {
     latest: 'always',
     waitsForLoad: true,
     room: 'import',
-    batchName: 'an import',
+    isBatch: true,
+    isFromSheet: true,
     keepsFields: true,
     refuses: ['rotated', 'removed', 'expired'],
   },
+  /** `PUT` of an override. Its rules read the customer, which a script may just have added. */
+  override: { latest: 'ifPossible', room: 'single' },
   /** `PUT` or `DELETE` of a block. */
   block: { latest: 'ifRefused' },
   /** `DELETE` of a customer, an exemption or an override. */
   removal: { latest: 'ifRefused' },
   /** A rotation must not lift a block that this instance has not received yet. */
-  rotation: { latest: 'always', waitsForLoad: true, batchName: 'a rotation' },
+  rotation: { latest: 'always', waitsForLoad: true, isBatch: true },
   /** `DELETE` of a rotation. */
   unrotation: { latest: 'ifRefused', waitsForLoad: true },
   /** `PATCH` of a team, without `firstDay`. The response lists the keys of the team. */

@@ -5,23 +5,16 @@ import { plural } from '../../base/text/plural.ts';
 import type { RecordChange, RecordValue } from '../../customers/records/record.ts';
 import type { UpdatedRecord } from '../../customers/records/record-updates.ts';
 import type { AccountState } from '../account-state.ts';
-import type { Change, WritePlan } from './change.ts';
+import type { Change, WritePlan, Written } from './change.ts';
 import { CHANGES_PER_ITERATION } from './change.ts';
 import { whyWithoutEffect } from './record-warnings.ts';
-
-/** What {@link outcomeOf} needs to know about a write. */
-interface StoredPlan {
-  readonly plan: WritePlan;
-  readonly updated: readonly UpdatedRecord<RecordValue>[];
-  readonly saveWarnings: readonly string[];
-}
 
 /**
  * Returns the warnings about the first record that has any, and the number of other such records.
  * @param ofRequest the warnings about the request as a whole
  */
 export async function outcomeOf(
-  { plan, updated, saveWarnings }: StoredPlan,
+  { plan, updated, saveWarnings }: Written<WritePlan>,
   state: AccountState,
   ofRequest: readonly string[] = [],
 ): Promise<{ warning?: string }> {

@@ -24,12 +24,12 @@ export function entityTagOf(id: RecordId, records: Records): string {
  * Returns whether a request has a precondition.
  * @throws ProblemError 400 if it has one, although it changes several records
  */
-export function hasPreconditions(headers: Preconditions, { batchName }: ModeRules): boolean {
+export function hasPreconditions(headers: Preconditions, { isBatch }: ModeRules): boolean {
   const isConditional = (headers['if-match'] ?? headers['if-none-match']) !== undefined;
-  if (!isConditional || batchName === undefined) return isConditional;
+  if (!isConditional || !isBatch) return isConditional;
 
   throw invalid(
-    `${batchName} has no ETag`,
+    'an import or a rotation has no ETag',
     'remove If-Match and If-None-Match, which apply only to the change of a single record',
   );
 }

@@ -8,17 +8,18 @@
  * | 1. load | the instance has loaded its records | 503 |
  * | 2. catch up | the records are recent enough (`latest-records.ts`) | 503 |
  * | 3. rules | the name and the fields are valid, and the token may make this change | 400, 403 |
- * | 4. precondition | `If-Match` and `If-None-Match` hold | 412 |
- * | 5. state | the mode accepts the current state of the record | 404, 409 |
+ * | 4. precondition | `If-Match` and `If-None-Match` hold, and the request is no batch | 412, 400 |
+ * | 5. state | the mode accepts the current state of the record | 404, 409, 400 |
  * | 6. room | the records stay within their bound (`record-room.ts`) | 507 |
  * | 7. scope | no key leaves a blocked team without the scope `block` (`blocked-teams.ts`) | 403 |
  * | 8. lateness | the request undoes no newer revocation (`late-requests.ts`) | 307 |
- * | 9. store | the caller still waits, and the store has no newer version | 503 |
+ * | 9. store | the caller still waits, unless the change is a revocation | 503 |
  * | 10. log | each change is logged, and the data file is saved | a warning |
  * | 11. replica | a replica of Redis has each revocation | 503 |
  *
- * If the store has a newer version, steps 4 to 9 are repeated. A restore takes none of these steps,
- * because it merges records with their old versions (`backup/records-backup.ts`).
+ * If the store has a newer version than the one that a change has read, steps 4 to 9 are repeated.
+ * An import takes step 6 once, for all its entries. A restore takes none of these steps, because it
+ * merges records with their old versions (`backup/records-backup.ts`).
  */
 import assert from 'node:assert/strict';
 import type { FastifyRequest } from 'fastify';
@@ -36,7 +37,7 @@ import type { Operator } from '../account-state.ts';
 import type { AccountsDeps } from '../accounts-deps.ts';
 import { operatorOf } from '../accounts-deps.ts';
 import { needOfBlockedTeams, requireScopeToLeaveTeam } from './blocked-teams.ts';
-import type { Change, WritePlan } from './change.ts';
+import type { Change, WritePlan, Written } from './change.ts';
 import { CHANGES_PER_ITERATION } from './change.ts';
 import type { Need } from './latest-records.ts';
 import { onLatestRecords, requireRecords } from './latest-records.ts';
@@ -44,18 +45,6 @@ import type { Mode } from './modes.ts';
 import { MODES } from './modes.ts';
 import { outcomeOf } from './outcome.ts';
 import { checkPreconditions, hasPreconditions } from './preconditions.ts';
-
-/** What a write has done. */
-export interface Written<Plan extends WritePlan> {
-  readonly plan: Plan;
-  readonly updated: readonly UpdatedRecord<RecordValue>[];
-  /** Whether the write has passed although the instance may lack changes of other instances. */
-  readonly mayBeOutdated: boolean;
-  /** Whether a replica of Redis has confirmed a revocation. */
-  readonly isReplicated: boolean;
-  /** The warning that the data file could not be saved, if that is so. */
-  readonly saveWarnings: readonly string[];
-}
 
 const UNSAVED = 'the change applies, but will not survive a restart unless a later save succeeds';
 

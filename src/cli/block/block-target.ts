@@ -1,6 +1,6 @@
 /**
  * Finds the client that an argument of `sluice block` or `unblock` names. An IP address, an ID or
- * `source=value` always stands for itself, and needs no lookup. Any other text must be the exact
+ * `source=value` always stands for itself. Any other text must be the exact
  * label of one customer or team, or the hash of one customer. An argument may be a credential, so
  * no error repeats it.
  */
@@ -21,8 +21,11 @@ import { AdminResponseError, callAdmin, listClients } from '../client/admin-clie
 import type { AdminListener } from '../client/admin-listener.ts';
 import { clientOf, unknownClientError, withoutNotes } from '../client/client-argument.ts';
 import type { ListedCustomer } from '../customer/customer-lookup.ts';
-import { AmbiguousName, findCustomers, searchCustomers } from '../customer/customer-lookup.ts';
+import { AmbiguousName, searchCustomers } from '../customer/customer-lookup.ts';
 import { usageError } from '../program.ts';
+
+/** A block is urgent, and applies without its lookup, so it waits no longer than this for it. */
+const LOOKUP_TIMEOUT_MS = 500;
 
 const COMMA_HINT = 'to name several clients, pass them as separate arguments, without commas';
 const BLOCK_PART_HINT = 'a block applies on all routes, and names one part';
@@ -141,12 +144,18 @@ export async function withIdsInUse(
   if (otherIds.length === 0) return [target];
 
   const ids = [written, ...otherIds];
-  const lookups = method === 'PUT' ? ids.map((id) => findCustomers(admin, id)) : [readBlocks()];
-  const listed = (await Promise.all(lookups.map((each) => each.catch(() => [])))).flat();
-  const inUse = ids.filter((id) => listed.some(({ client }) => client === id));
+  if (method === 'DELETE') {
+    const blocks = await readBlocks().catch(() => []);
+    const blocked = ids.filter((id) => blocks.some(({ client }) => client === id));
+    return blocked.length === 0 ? [target] : blocked.map((id) => ({ ...target, id }));
+  }
 
-  const chosen = method === 'PUT' ? inUse.slice(0, 1) : inUse;
-  return chosen.length === 0 ? [target] : chosen.map((id) => ({ ...target, id }));
+  for (const id of ids) {
+    const found = await searchCustomers(admin, id, LOOKUP_TIMEOUT_MS).catch(() => undefined);
+    if (found === undefined) break;
+    if (found.clients.length > 0) return [{ ...target, id }];
+  }
+  return [target];
 }
 
 async function lookUpTarget(

@@ -95,10 +95,9 @@ export async function blockCommand(
     return 1;
   }
 
-  const { targets } = checked;
-  const hasSucceeded = await applyChanges(targets, change);
-  if (method === 'PUT') await warnOfLabels(targets, change.admin);
-  return hasSucceeded ? 0 : 1;
+  const { hasFailed, withoutCustomer } = await applyChanges(checked.targets, change);
+  if (method === 'PUT') await warnOfLabels(withoutCustomer, change.admin);
+  return hasFailed ? 1 : 0;
 }
 
 /**
@@ -144,7 +143,7 @@ async function checkArguments(
       target = await targetOf(text, change.method, change.admin, readBlocks);
       // Only the instance knows its trusted proxies, and the scopes of the token.
       if (isSeveral && change.method === 'PUT') await send(target, change, { isDryRun: true });
-      targets.push(...(await withIdsInUse(target, change.method, change.admin, readBlocks)));
+      targets.push(target);
     } catch (error) {
       if (!isSeveral && error instanceof SluiceError) throw error;
       printError(positionOf(index, texts.length, target) + failureText(error));
@@ -152,7 +151,12 @@ async function checkArguments(
       if (!isRefusal(error)) break;
     }
   }
-  if (errors.length === 0) return { targets };
+  if (errors.length === 0) {
+    const inUse = targets.map((each) =>
+      withIdsInUse(each, change.method, change.admin, readBlocks),
+    );
+    return { targets: (await Promise.all(inUse)).flat() };
+  }
 
   if (isSeveral) printError('nothing was changed');
   const isUsage = errors.some((error) => error instanceof SluiceError);
@@ -207,12 +211,20 @@ async function send(
   return (await callAdmin(admin, path, { method, body })) as ChangeResponse;
 }
 
-/** Sends the changes, and prints their results in order. Resolves with whether all succeeded. */
-async function applyChanges(targets: readonly BlockTarget[], change: Change): Promise<boolean> {
+/** What the changes of one command have done. */
+interface Applied {
+  readonly hasFailed: boolean;
+  /** The changed clients for which the instance has named no customer. */
+  readonly withoutCustomer: readonly BlockTarget[];
+}
+
+/** Sends the changes, and prints their results in order. */
+async function applyChanges(targets: readonly BlockTarget[], change: Change): Promise<Applied> {
   // Two arguments can be names of the same client.
   const byClient = Map.groupBy(targets.entries(), ([, { id }]) => id);
   const distinct = [...byClient.values()].flatMap((names) => names.slice(0, 1));
 
+  const withoutCustomer: BlockTarget[] = [];
   let hasFailed = false;
   // The result of an unblock depends on the blocks that were removed before it.
   for (const page of pagesOf(distinct, change.method === 'PUT' ? BLOCKS_IN_FLIGHT : 1)) {
@@ -221,7 +233,9 @@ async function applyChanges(targets: readonly BlockTarget[], change: Change): Pr
 
     for (const { index, target, sent } of calls) {
       try {
-        await printResult(target, await sent, change);
+        const response = await sent;
+        if (response.customer === undefined) withoutCustomer.push(target);
+        await printResult(target, response, change);
       } catch (error) {
         const failure = failureText(error) + nextStep(error, target, change);
         printError(positionOf(index, targets.length, target) + failure);
@@ -229,7 +243,7 @@ async function applyChanges(targets: readonly BlockTarget[], change: Change): Pr
       }
     }
   }
-  return !hasFailed;
+  return { hasFailed, withoutCustomer };
 }
 
 async function printResult(

@@ -1,6 +1,6 @@
 /** Finds the customer that an argument of `sluice customer`, `block` or `unblock` names. */
 import { printable } from '../../base/text/printable.ts';
-import { writtenId } from '../../customers/client-id.ts';
+import { parseClient, writtenId } from '../../customers/client-id.ts';
 import type { Customer } from '../../customers/records/record.ts';
 import type { RotationState } from '../../customers/rotations.ts';
 import { callAdmin } from '../client/admin-client.ts';
@@ -49,9 +49,18 @@ interface SearchResponse {
  * typed by mistake, so it is sent only in a body.
  * @throws Error if the request fails. Its token needs the scope `read` or `customers`
  */
-export async function searchCustomers(admin: AdminListener, name: string): Promise<SearchResponse> {
+export async function searchCustomers(
+  admin: AdminListener,
+  name: string,
+  timeoutMs?: number,
+): Promise<SearchResponse> {
   const body = { text: withoutNotes(name) };
-  const options = { method: 'POST', body, field: 'clients' } as const;
+  const options = {
+    method: 'POST',
+    body,
+    field: 'clients',
+    ...(timeoutMs && { timeoutMs }),
+  } as const;
   return (await callAdmin(admin, '/v1/customers/search', options)) as SearchResponse;
 }
 
@@ -67,4 +76,10 @@ export async function findCustomers(
 export function idWithLabel(id: string, label: string | undefined): string {
   const written = writtenId(id);
   return printable(label === undefined ? written : `${written} (${label})`);
+}
+
+/** Returns the ID that a name is. A removal or a rotation can outlast the record of a customer. */
+export function idIn(name: string): string | undefined {
+  const id = parseClient(withoutNotes(name));
+  return 'value' in id ? id.value : undefined;
 }

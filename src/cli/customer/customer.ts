@@ -7,20 +7,20 @@ import { SERVICE_UNAVAILABLE } from '../../base/network/statuses.ts';
 import { printable } from '../../base/text/printable.ts';
 import { formatTable } from '../../base/text/table.ts';
 import { isHashOrId } from '../../config/mistakes/new-keys.ts';
-import { parseClient, writtenId } from '../../customers/client-id.ts';
+import { writtenId } from '../../customers/client-id.ts';
 import type { Customer } from '../../customers/records/record.ts';
 import { rotationText } from '../../extensions/dashboard/presentation/match-text.js';
 import { AdminResponseError, callAdmin, printWarning } from '../client/admin-client.ts';
 import type { AdminListener } from '../client/admin-listener.ts';
 import { parseAdminFlag } from '../client/admin-listener.ts';
-import { BARE_KEY_HINT, withoutNotes } from '../client/client-argument.ts';
+import { BARE_KEY_HINT } from '../client/client-argument.ts';
 import { parseExpires } from '../client/expiry.ts';
 import type { FlagField } from '../client/field-changes.ts';
 import { fieldChanges } from '../client/field-changes.ts';
 import { readSecretLine } from '../client/secret-line.ts';
 import { print, printError, usageError } from '../program.ts';
 import type { ListedCustomer } from './customer-lookup.ts';
-import { AmbiguousName, searchCustomers } from './customer-lookup.ts';
+import { AmbiguousName, idIn, searchCustomers } from './customer-lookup.ts';
 
 /** The flags of all subcommands. Those for the fields of a record have the fields' names. */
 export interface CustomerFlags extends Readonly<Partial<Record<keyof Customer, string>>> {
@@ -113,9 +113,8 @@ export function removeCustomerCommand(name: string, flags: CustomerFlags): Promi
   const admin = parseAdminFlag(flags.admin);
   return printResult(async () => {
     // The removal of an ID is stored even if the instance lacks the customer, or has removed it.
-    const id = parseClient(withoutNotes(name));
     const client = await findCustomer(admin, name, {
-      otherwise: 'value' in id ? id.value : undefined,
+      otherwise: idIn(name),
     });
     const removed = await callAdmin(admin, pathOf(client), { method: 'DELETE' });
     printWarning(removed);

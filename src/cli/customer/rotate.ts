@@ -2,17 +2,18 @@
  * `sluice customer rotate` and `unrotate`. Each returns its exit code, which is 1 if the instance
  * does not accept the request. The new key is sent only in a body, and is never printed.
  */
+
 import type { RotationResult } from '../../accounts/rotation/rotation-routes.ts';
 import { printable } from '../../base/text/printable.ts';
 import { DURATION_HINT, parseDuration } from '../../base/units.ts';
-import { parseClient, writtenId } from '../../customers/client-id.ts';
+import { writtenId } from '../../customers/client-id.ts';
 import { callAdmin, printWarning } from '../client/admin-client.ts';
 import { parseAdminFlag } from '../client/admin-listener.ts';
-import { withoutNotes } from '../client/client-argument.ts';
 import { readSecretLine } from '../client/secret-line.ts';
 import { usageError } from '../program.ts';
 import { withoutMilliseconds } from '../quota/quota-text.ts';
 import { checkKey, describe, findCustomer, pathOf, printResult } from './customer.ts';
+import { idIn } from './customer-lookup.ts';
 
 /** The flags of both commands. */
 export interface RotateFlags {
@@ -62,12 +63,6 @@ export function unrotateCommand(name: string, flags: RotateFlags): Promise<numbe
     const unchanged = `its new key ${writtenId(successor)} stays as it is`;
     return `${printable(`${writtenId(client)} is no longer rotated, and ${unchanged}`)}\n`;
   });
-}
-
-/** Returns the ID that a name is. A rotation outlasts the record of its customer. */
-function idIn(name: string): string | undefined {
-  const id = parseClient(withoutNotes(name));
-  return 'value' in id ? id.value : undefined;
 }
 
 function blockChoiceOf({ keepBlock, liftBlock }: RotateFlags): 'keep' | 'lift' | undefined {

@@ -54,7 +54,7 @@ export class RecordIndex {
   readonly #predecessors = new Map<string, string>();
   /** Building the index of labels on first use would block the event loop. */
   readonly #labels = new NameIndex(comparableLabel, (id) => this.#labeledRecord(id)?.label);
-  /** Only the status and reloads need the counts, so they are built on their first use. */
+  /** Only the status and reloads need the counts. They are cheap to build on first use. */
   #planCounts: PlanCounts | undefined;
   readonly #firstDays = new Set<number>();
   #hasHadCustomers = false;

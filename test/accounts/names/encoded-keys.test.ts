@@ -105,3 +105,29 @@ it('sluice block names the customer of a key that contains escapes', async () =>
   assert.match(stdout, /\(ACME\) is blocked/);
   assert.deepEqual([stderr, await shop.statusOf(key)], ['', 403]);
 });
+
+it('a rotation asks about a block under the other ID of the key, or says that it has none', async () => {
+  await using shop = await start();
+  await shop.admin('POST', '/v1/customers', { key: KEY });
+  await shop.admin('PUT', `/v1/blocked/${PLAIN_ID}`, {});
+  const rotate = (name: string, body: object) =>
+    shop.admin('POST', `/v1/customers/${name}/rotate`, { grace: '1d', ...body });
+
+  assert.equal((await rotate(IN_PATH, { key: 'second' })).status, 409);
+  await rotate(IN_PATH, { key: 'second', block: 'keep' });
+  assert.equal(await shop.statusOf('second'), 403);
+
+  await shop.admin('POST', '/v1/customers', { key: 'other' });
+  assert.match((await rotate('other', { key: 'third', block: 'keep' })).text(), /is not blocked/);
+});
+
+it('an exemption of the key does not replace the exemption of its unused ID', async () => {
+  await using shop = await start();
+  await shop.admin('PUT', `/v1/exempt/${PLAIN_ID}`, {});
+  await shop.admin('PUT', `/v1/exempt/${IN_PATH}`, {});
+
+  assert.equal(
+    ((await shop.admin('GET', '/v1/exempt')).json() as { clients: [] }).clients.length,
+    2,
+  );
+});

@@ -35,6 +35,19 @@ it('an instance finds what another instance has just changed', async () => {
   assert.match(found.text(), /"label":"Globex"/);
 });
 
+it('an override is checked against a customer that another instance has just added', async () => {
+  await using redis = await startRedis();
+  const limits = { api: { key: 'customer:team', whenMissing: 'deny', rate: '600/1m' } };
+  const config = { ...SHOP, limits, redis: { url: redis.url, timeout: PATIENCE } };
+  await using a = await startShop(config);
+  await using b = await startShop(config);
+
+  await a.admin('POST', '/v1/customers', { key: 'secret', team: 'acme' });
+  const reply = await b.admin('PUT', '/v1/limits/api/overrides/secret', { rate: '900/1m' });
+
+  assert.match(problemOf(reply).detail, /API key of a customer/);
+});
+
 it('an instance without its Redis does not claim that a record is missing', async () => {
   await using redis = await startRedis();
   await using instance = await startShop({
