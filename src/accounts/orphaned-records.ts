@@ -18,9 +18,10 @@ const MAX_LISTED_NAMES = 3;
 const PLAN_HINT =
   'keep the old plan beside any new plan, move the customers with sluice customer set --plan ' +
   'or sluice team set --plan, and then remove the plan and reload';
+/** Running both limits for a while would put the same requests into two usage lists. */
 const LIMIT_HINT =
-  'first add the new limit beside the old limit, copy the overrides that you need from ' +
-  'GET /v1/limits/NAME/overrides, and then remove the old limit in a second reload';
+  'a new name also starts all quotas again; to go on, save the overrides from ' +
+  'GET /v1/limits/NAME/overrides, remove them, reload, and set them for the new limit';
 
 /**
  * Checks a reload before any part of it applies. Removing a limit without adding another limit is

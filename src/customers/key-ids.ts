@@ -11,11 +11,13 @@
  * refused by a block under either ID, but by a rotation or a team only under the ID in use.
  */
 import assert from 'node:assert/strict';
+import { unescape as percentDecoded } from 'node:querystring';
 import { IPV6_BITS } from '../base/network/ip-address.ts';
 import { HASHED } from '../base/text/key-format.ts';
 import type { ClientPattern, KeySource } from '../config/config.ts';
 import { isSecret, KeyReader } from '../request/keys/key.ts';
 import { hashPlain } from '../request/keys/key-hash.ts';
+import { escapeValue } from '../request/keys/key-text.ts';
 import { clientId, clientWithValue, idPrefixOf } from './client-id.ts';
 import type { Records } from './records/records.ts';
 
@@ -26,7 +28,7 @@ export function possibleIdsOf(source: KeySource, literalKey: string): readonly s
 }
 
 /**
- * Returns the IDs that a client can have as an operator writes it, starting with its `clientId`.
+ * Returns the IDs that a client can have as an operator writes it, the likeliest first.
  * A `%` can begin an escape, or belong to a key that was pasted. A hash has only one ID.
  */
 export function possibleIdsOfClient(client: ClientPattern): readonly string[] {
@@ -37,7 +39,9 @@ export function possibleIdsOfClient(client: ClientPattern): readonly string[] {
   const text = new KeyReader([[source]], IPV6_BITS).normalize(value).replaceAll('%2A', '*');
   const plain = text.includes('%') ? [idPrefixOf(source) + hashPlain(text)] : [];
   const literal = value.includes('%') ? possibleIdsOf(source, value) : [];
-  return [...new Set([written, ...plain, ...literal])];
+  // No key is encoded as `a%2Bb`, because `+` needs no escape. Such a value is a pasted key.
+  const isPasted = escapeValue(percentDecoded(text)) !== text;
+  return [...new Set([...(isPasted ? literal : []), written, ...plain, ...literal])];
 }
 
 /**

@@ -41,7 +41,7 @@ describe('the possible IDs', () => {
     assert.deepEqual(idsOf(hashOf('YQ==')), credentials('YQ=='));
     assert.deepEqual(idsOf('YQ=='), credentials('YQ%3D%3D', 'YQ=='));
     assert.deepEqual(idsOf('YQ%3D'), credentials('YQ%3D', 'YQ=', 'YQ%253D'));
-    assert.deepEqual(idsOf('a%2bb'), credentials('a%2Bb', 'a%252bb', 'a%2bb'));
+    assert.deepEqual(idsOf('a%2bb'), credentials('a%252bb', 'a%2bb', 'a%2Bb'));
   });
 });
 

@@ -63,7 +63,7 @@ export function requireEnforcement(what: 'blocks' | 'rotations', config: Config)
 
   throw invalid(
     `this instance only serves Envoy's rate limit service, which ignores ${what}`,
-    "deny the client in Envoy, or give its descriptor requests_per_unit: 0 in the service's files",
+    'refuse the client in Envoy, or send the change to an instance with routes',
   );
 }
 

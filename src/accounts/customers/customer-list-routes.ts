@@ -145,7 +145,7 @@ function find(text: string, state: AccountState): Found {
   };
 }
 
-/** An IP address or an ID wins over a label, even if no customer has it. A bare key is no name. */
+/** An IP address or an ID wins over a label, even if no customer has it. A bare key finds none. */
 function idsNamed(text: string, among: LabelOptions['among'], state: AccountState) {
   const options = { precision: 'exact', among, max: PAGE_SIZE } as const;
   const { named, byValue, byLabel, isCut } = resolveName(text, options, state);

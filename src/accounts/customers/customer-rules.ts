@@ -53,6 +53,10 @@ export interface CustomerChange extends Change<Customer> {
   compute(): Customer;
 }
 
+const REPLACES_EXPIRED =
+  'this key had expired, and has not kept its earlier plan, team or label ' +
+  '(sluice customer set --expires renews a customer with its fields)';
+
 /** Matches a percent escape other than those that messages recommend, for a space and for `%`. */
 const UNCLEAR_ESCAPE = /%(?!20|25)[0-9a-f]{2}/i;
 
@@ -71,6 +75,8 @@ export function customerChange(request: CustomerRequest, state: AccountState): C
   // The name comes first, because errors about fields contain the ID, which it could reveal.
   if (!refuses.includes('new') && records.read(id) === undefined) checkNewName(request, state);
   const warnings = checkFields(request, state);
+  if (refuses.includes('existing') && stateOf(id, records) === 'expired')
+    warnings.push(REPLACES_EXPIRED);
 
   const readKept = () => (keepsFields ? records.customerEvenIfExpired(name.id) : undefined);
   const kept = readKept();

@@ -1,5 +1,6 @@
 /** Warns if the record of a customer conflicts with the records of other customers. */
 
+import { planNamesOf } from '../../config/config.ts';
 import { writtenId } from '../../customers/client-id.ts';
 import { isSameLabel } from '../../customers/records/labels.ts';
 import type { Customer } from '../../customers/records/record.ts';
@@ -14,6 +15,9 @@ export const HOW_TO_UNROTATE = 'to let it work again, run sluice customer unrota
 /** The warning about a change that looks as if it let a rotated key in again. */
 export const STILL_ROTATED =
   'this key has been rotated, so it is still refused (sluice customer unrotate lets it in again)';
+
+const UNKNOWN_PLAN =
+  'no limit has the plan of this customer, so it gets the default rate (give it another plan)';
 
 /**
  * Returns the warnings about a stored change of one customer. Only changed fields are checked, so
@@ -31,6 +35,7 @@ export function customerWarnings(
   return [
     hasNewLabel ? sameLabelWarning(client, label, state) : undefined,
     hasNewTeamOrPlan ? differentPlansWarning(team, state) : undefined,
+    plan !== undefined && !planNamesOf(state.config()).has(plan) ? UNKNOWN_PLAN : undefined,
     isRetired(client, state.records) ? STILL_ROTATED : undefined,
     ...unchangedOldKeyWarnings(client, before, after, state),
   ].filter((warning) => warning !== undefined);

@@ -8,7 +8,7 @@
  * | 1. load | the instance has loaded its records | 503 |
  * | 2. catch up | the records are recent enough (`latest-records.ts`) | 503 |
  * | 3. rules | the name and the fields are valid, and the token may make this change | 400, 403 |
- * | 4. precondition | `If-Match` and `If-None-Match` hold, and the request is no batch | 412, 400 |
+ * | 4. precondition | `If-Match` and `If-None-Match` hold, for a single record | 412, 400 |
  * | 5. state | the mode accepts the current state of the record | 404, 409, 400 |
  * | 6. room | the records stay within their bound (`record-room.ts`) | 507 |
  * | 7. scope | no key leaves a blocked team without the scope `block` (`blocked-teams.ts`) | 403 |

@@ -125,8 +125,8 @@ async function literalTarget(
     !['ip', 'customer'].includes(client.source.kind) && !HASHED.test(client.value);
   if (!isPlainValue) return { id };
 
-  const otherIds = isUserAgentPattern(client) ? [] : possibleIdsOfClient(client).slice(1);
-  return { id, value: client.value, otherIds };
+  const [first = id, ...otherIds] = isUserAgentPattern(client) ? [] : possibleIdsOfClient(client);
+  return { id: first, value: client.value, otherIds };
 }
 
 /**

@@ -167,7 +167,7 @@ export async function findCustomer(
   if (client !== undefined) return client;
 
   if (expired.length > 0) {
-    throw new Error('this customer has expired (sluice customer set renews it with --expires)');
+    throw new Error('this customer has expired (only sluice customer set --expires changes it)');
   }
   throw new Error(
     'no customer has exactly this label, ID or hash ' +

@@ -1,4 +1,4 @@
-/** A block says whom it has stopped, and whether it may have stopped nobody. */
+/** A block says whom it has stopped, and whether it may have stopped no client. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { problemOf } from '../../support/instances/admin-server.ts';
@@ -50,7 +50,7 @@ it('finds a customer that another instance has just added', async () => {
   assert.deepEqual(reply.json(), { customer: { label: 'Globex' } });
 });
 
-it('tells a token with only the scope block nothing about customers', async () => {
+it('reveals no customer to a token with only the scope block', async () => {
   const [token, onCall] = ['root-token-0123456789', 'on-call-token-0123456789'];
   const tokens = { 'on-call': { token: onCall, may: ['block'] } };
   await using shop = await startShop({ ...SHOP, admin: { listen: '127.0.0.1:0', token, tokens } });

@@ -1,5 +1,6 @@
 /** Only a change that names `expires` lets an expired customer in again. */
 import assert from 'node:assert/strict';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { it } from 'node:test';
 import { systemClock } from '../../../src/base/clock.ts';
 import { problemOf } from '../../support/instances/admin-server.ts';
@@ -64,4 +65,25 @@ it('the label of a rotated customer renews only its new key', async () => {
 
   assert.equal(code, 0, stderr);
   assert.deepEqual([await shop.statusOf('secret'), await shop.statusOf('successor')], [403, 200]);
+});
+
+it('a signup of the expired key warns that its fields are gone', async () => {
+  await using shop = await startWithExpiredCustomer();
+
+  const reply = await shop.admin('POST', '/v1/customers', { key: 'secret' });
+
+  assert.match(reply.text(), /has not kept its earlier plan/);
+});
+
+it('a renewal warns if a reload has removed the plan since the expiry', async () => {
+  await using shop = await startWithExpiredCustomer();
+  const file = shop.app.configFile ?? '';
+  writeFileSync(`${file}.new`, readFileSync(file, 'utf8').replace('"pro"', '"business"'));
+  renameSync(`${file}.new`, file);
+  assert.equal((await shop.admin('POST', '/v1/reload')).status, 200);
+
+  const { code, stderr } = await shop.customer('set', 'Globex', '--expires', FUTURE);
+
+  assert.equal(code, 0);
+  assert.match(stderr, /no limit has the plan of this customer/);
 });

@@ -131,3 +131,15 @@ it('an exemption of the key does not replace the exemption of its unused ID', as
     2,
   );
 });
+
+it('a pasted key with escapes names the customer that its requests have', async () => {
+  await using shop = await start();
+  const key = 'dup%2Bfour';
+  await shop.admin('POST', '/v1/customers', { key });
+  await shop.admin('POST', '/v1/customers/import', {
+    customers: [{ sha256: hash('sha256', key) }],
+  });
+
+  assert.equal((await shop.run('customer', 'remove', `header:x-api-key=${key}`)).code, 0);
+  assert.equal(await shop.statusOf(key), 401);
+});
