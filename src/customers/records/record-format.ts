@@ -44,8 +44,8 @@ export interface StoredChange {
    * has a newer version skips the change.
    */
   readonly basedOn?: number;
-  /** Whether the change sets only some fields, and creates the record because it is unknown. */
-  readonly isEditOfUnknown?: boolean;
+  /** Whether the change sets only some fields, and takes the others from the known version. */
+  readonly isEdit?: boolean;
   /**
    * When the change may have been requested, on the monotonic clock. Among peers, it loses to the
    * changes that were made since then, which its instance may not have received yet.

@@ -142,7 +142,7 @@ export class RecordUpdates {
     const change: StoredChange = {
       ...this.#store.replica.changeOf(storedId, withBasis(update, after, known)),
       ...(!update.isUnconditional && { basedOn: knownVersion }),
-      ...(!isRevoking && update.fields && !known && { isEditOfUnknown: true }),
+      ...(!isRevoking && update.fields && { isEdit: true }),
       ...(!isRevoking && requestedAt !== undefined && { requestedAt }),
     };
     return { id, before, after, update, change, isRevoking };

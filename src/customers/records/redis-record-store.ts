@@ -42,7 +42,7 @@ const NEWEST_RETURN_WITHIN_INTERVALS = 2 * REPAIR_WITHIN_INTERVALS;
 const DIGEST_MEMBER = 'fingerprints';
 const BEING_RESTORED = 'Redis may have lost them, and other instances get time to write them back';
 const MAY_RETURN =
-  'it has lost records, and a record that this change would create may still be written back; ' +
+  'it has lost records, and a newer version of this record may still be written back; ' +
   'repeat the change in some seconds';
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -102,13 +102,14 @@ export class RedisRecordStore implements RecordStore {
     changes: readonly StoredChange[],
     isAbandoned?: () => boolean,
   ): Promise<readonly string[]> {
-    if (changes.some(({ isEditOfUnknown }) => isEditOfUnknown)) await this.#refuseAfterLoss();
+    if (changes.some(({ isEdit }) => isEdit)) await this.#refuseAfterLoss();
     return this.#redis.put(changes, isAbandoned);
   }
 
   /**
-   * An edit of an unknown record has no basis (`record-basis.ts`), so it would permanently replace
-   * all fields of a record that Redis has lost before this instance could read it.
+   * An edit depends on the latest version, which Redis may have lost before this instance could
+   * read it. If that version is a removal, the edit would be confirmed and then undone. If it has
+   * created the record, the edit has no basis (`record-basis.ts`), and would replace its fields.
    *
    * @throws StoreError for some seconds after a loss, unless Redis loses records all the time
    */

@@ -1,4 +1,4 @@
-/** An edit that creates its record does not replace a record that Redis has just lost. */
+/** An edit is not confirmed while a version that Redis has just lost may still return. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { StoreError } from '../../../src/base/errors.ts';
@@ -48,7 +48,23 @@ for (const customers of [10, 20_000]) {
   });
 }
 
-it('signups, revocations and edits of known records pass right after a loss', async () => {
+it('an edit is not confirmed for a customer whose removal Redis has lost', async () => {
+  await using fleet = await SlowRedisFleet.start(10);
+  const [removing, other] = [await fleet.join(), await fleet.join()];
+  fleet.isLate = ({ instance }) => instance === 1;
+  await fleet.finish(
+    removing.update([{ id: { kind: 'customer', client: '1' }, compute: () => null }]),
+  );
+  await fleet.loseAll();
+
+  // The removal cannot return yet.
+  fleet.isLate = ({ instance }) => instance === 0;
+  await fleet.runFor(500);
+
+  await fleet.finish(assert.rejects(edit(other, '1', { team: 'red' }), /has lost records/));
+});
+
+it('signups and revocations pass right after a loss', async () => {
   await using fleet = await SlowRedisFleet.start(10);
   const records = await fleet.join();
   await fleet.loseAll();
@@ -56,7 +72,7 @@ it('signups, revocations and edits of known records pass right after a loss', as
 
   const changes = [
     register(records, 'new', {}),
-    edit(records, '1', { expires: new Date(fleet.clock.now() + 60_000).toISOString() }),
+    edit(records, '1', { expires: new Date(fleet.clock.now() - 60_000).toISOString() }),
     records.update([{ id: { kind: 'customer', client: 'unknown' }, compute: () => null }]),
     records.update([{ id: { kind: 'block', client: 'unknown' }, compute: () => ({}) }]),
   ];

@@ -12,6 +12,8 @@ const CUSTOMERS = 10_000;
 /** One repair has to begin again, and another may wait five seconds for its start. */
 const SPREADS_WITHIN_MS = 12_000;
 
+const EDITS_REFUSED_MS = 11_000;
+
 /** Lets Redis lose all records, including a change that no other instance has read. */
 async function loseAllAfter(fleet: SlowRedisFleet, by: number, change: () => Promise<unknown>) {
   fleet.isLate = ({ instance }) => instance !== by;
@@ -32,6 +34,7 @@ async function writeBackBy(fleet: SlowRedisFleet, first: number, later: () => Pr
   // Both instances list the missing records before any record is back.
   fleet.isLate = ({ written }) => written.length > 1;
   await fleet.runUntil('both try to write', () => writtenBy(0) > 1 && writtenBy(1) > 1);
+  await fleet.runFor(EDITS_REFUSED_MS);
   await fleet.finish(later());
   await fleet.finish(Promise.all(fleet.instances.map((records) => records.catchUp())));
 

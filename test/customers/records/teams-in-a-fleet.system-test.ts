@@ -81,12 +81,12 @@ describe('a team', () => {
     const shop = clientOf(app);
     const usage = async () => (await shop.admin('GET', '/v1/limits/monthly/usage')).text();
     await shop.ok('PUT', '/v1/customers', { customers: { a: { team: 'a' }, b: { team: 'b' } } });
-    // Right after a loss, an edit cannot create the record of a team.
-    for (const team of ['b', 'new']) await shop.ok('PUT', `/v1/teams/${team}`, {});
     await shop.useUp('a');
     await eventually('the usage is stored', async () => (await usage()).includes('"units"'));
 
-    await redis.cli('FLUSHALL');
+    // The records stay, because edits get a 503 for some seconds after a loss of records.
+    const keys = (await redis.cli('KEYS', '*')).trim().split('\n');
+    await redis.cli('DEL', ...keys.filter((key) => !key.includes('record')));
     await eventually('the month is marked', async () => /"incomplete/.test(await usage()));
     const isDeferred = async (team: string): Promise<boolean> =>
       'firstMonths' in (await shop.ok('PATCH', `/v1/teams/${team}`, { firstDay: TEAM.firstDay }));
