@@ -10,7 +10,7 @@ import { HASHED } from '../../base/text/key-format.ts';
 import type { Config } from '../../config/config.ts';
 import type { ClientPattern, KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource } from '../../config/keys/key-sources.ts';
-import { idPrefixOf, readBlockOrId } from '../../customers/client-id.ts';
+import { clientId, idPrefixOf, readBlockOrId } from '../../customers/client-id.ts';
 import { idInUse, possibleIdsOfClient } from '../../customers/key-ids.ts';
 import { hasRecord, isKnownTeam, labelOf } from '../../customers/known-clients.ts';
 import { isSameLabel } from '../../customers/records/labels.ts';
@@ -151,9 +151,14 @@ function candidateOf(client: ClientPattern, records: Records): Candidate {
   const id = idInUse(ids, records);
   if (source.kind === 'ip') return { id, matchedBy: 'address', client };
 
-  // Only the hash leads a limit to the counters of another reading of the value.
-  const inUse = id === ids[0] ? client : { source, value: id.slice(idPrefixOf(source).length) };
-  return { id, matchedBy: HASHED.test(value) ? 'hash' : 'value', client: inUse };
+  const matchedBy = HASHED.test(value) ? 'hash' : 'value';
+  if (ids.length === 1) return { id, matchedBy, client };
+
+  // Limits need the spelling that has this ID. Only its hash spells a plain ID.
+  const spelling =
+    [value, escapeValue(value)].find((each) => clientId({ source, value: each }) === id) ??
+    id.slice(idPrefixOf(source).length);
+  return { id, matchedBy, client: { source, value: spelling } };
 }
 
 /** Returns the distinct sources by which the configuration knows clients, except for `ip`. */
