@@ -70,16 +70,16 @@ describe('sluice quota --rate', () => {
   });
 
   it('replaces a temporary override, takes several rates, and prints the warnings', async () => {
-    await using shop = await start({ rate: ['1/1h', '1000/1d'] });
+    await using shop = await start({ rate: ['1/1h', '20/1d'] });
     const raise = (rate: string) =>
       shop.quota('ACME Corp', '--limit', 'api', '--rate', rate, '--for', '1d');
 
     const warned = await raise('50/1h');
     assert.equal(warned.code, 0);
-    assert.match(warned.stderr, /warning: .*1000\/1d no longer applies/);
+    assert.match(warned.stderr, /warning: .*20\/1d no longer applies/);
     assert.match(warned.stderr, /"address".*20\/1h/);
 
-    assert.equal((await raise('4/1h, 1000/1d')).stderr, '');
+    assert.equal((await raise('4/1h, 20/1d')).stderr, '');
     assert.equal(await shop.allowed(), 4);
   });
 

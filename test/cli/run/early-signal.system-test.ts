@@ -29,7 +29,7 @@ describe('with the process ID 1', { skip: !hasNamespaces && 'needs PID namespace
     const code = exitCodeWith(`
       process.getBuiltinModule('node:module').registerHooks({
         load(url, context, load) {
-          if (url.endsWith('/cli/run.ts')) process.kill(process.pid, 'SIGTERM');
+          if (url.endsWith('/cli/run/run.ts')) process.kill(process.pid, 'SIGTERM');
           return load(url, context);
         },
       });`);
