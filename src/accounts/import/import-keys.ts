@@ -76,7 +76,7 @@ export class ImportKeys {
         'if the old system adds a salt or a prefix, none of its hashes can be used',
       );
     }
-    return readKey(key, this.#sourceName, this.#state);
+    return readKey(key, this.#sourceName, this.#state, this.#source);
   }
 
   #nameOfDigest(digest: Buffer): ClientName {

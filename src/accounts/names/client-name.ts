@@ -60,14 +60,15 @@ export function readName(kind: WrittenKind, text: string, state: AccountState): 
  * Reads a key as clients send it. White space around it is ignored.
  *
  * @param sourceName a source in `customers`, or undefined for the first one
+ * @param source the source with that name, which an import finds only once
  * @throws ProblemError 400 if no request can have this key. The error does not contain the key
  */
 export function readKey(
   written: string,
   sourceName: string | undefined,
   { config, records }: AccountState,
+  source = sourceNamed(sourceName, config()),
 ): ClientName {
-  const source = sourceNamed(sourceName, config());
   const value = written.trim();
   if (value === '') throw invalid('the key is empty');
 

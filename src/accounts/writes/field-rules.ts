@@ -23,9 +23,9 @@ export function checkExpiry({ expires }: RecordValue, subject: string): void {
 
 /** @throws ProblemError 400 if no limit has the plan */
 export function checkPlan(plan: string, config: Config): void {
-  const known = planNamesOf(config);
-  if (known.has(plan)) return;
+  for (const { plans } of config.limits.values()) if (plans.has(plan)) return;
 
+  const known = planNamesOf(config);
   const choice = known.size === 0 ? '' : `, or use one of: ${[...known].join(', ')}`;
   throw invalid(
     `no limit has the plan ${JSON.stringify(plan)}`,

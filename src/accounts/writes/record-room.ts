@@ -66,26 +66,22 @@ export class RecordRoom {
     return this.#replica.grantedBytes / this.#maxBytes;
   }
 
-  /** Returns the bytes that a new value adds to a record, or 0 if the record does not grow. */
-  #growthOf(storedId: string, value: RecordValue | null): number {
-    const [, , known = null] = this.#replica.get(storedId) ?? [];
-    return Math.max(0, grantedBytesOf(storedId, value) - grantedBytesOf(storedId, known));
-  }
-
   /** Returns the bytes that the updates of an import would add to the records. */
   growthOfAll(updates: readonly RecordUpdate<RecordValue>[]): number {
-    let growth = 0;
-    for (const update of updates) {
-      const storedId = formatRecordId(update.id);
-      const [, , known] = this.#replica.get(storedId) ?? [];
-      growth += this.#growthOf(storedId, update.compute(known ?? undefined));
-    }
-    return growth;
+    return updates.reduce((sum, update) => sum + this.#growthOf(update), 0);
+  }
+
+  /** Returns the bytes that an update adds to its record, or 0 if the record does not grow. */
+  #growthOf(update: RecordUpdate<RecordValue>): number {
+    const storedId = formatRecordId(update.id);
+    const [, , known = null] = this.#replica.get(storedId) ?? [];
+    const value = update.compute(known ?? undefined);
+    return Math.max(0, grantedBytesOf(storedId, value) - grantedBytesOf(storedId, known));
   }
 
   /** @throws ProblemError 507 if the new value of a single record would outgrow the bound */
   checkChange(id: RecordId, value: RecordValue | null): void {
-    const growth = this.#growthOf(formatRecordId(id), value);
+    const growth = this.#growthOf({ id, compute: () => value });
     if (growth > 0 && !isRevocation(id, value, this.#clock)) this.#requireRoom(growth);
   }
 
