@@ -87,6 +87,19 @@ describe('a label or a footnote in the column key', () => {
     await shop.admin('POST', PATH, { customers, source: 'header:x-api-key' });
     assert.equal(await shop.statusOf('ACME Corp'), 200);
   });
+
+  it('is refused if it is the label of another row, but not of its own row', async () => {
+    await using shop = await startShop();
+
+    const [swapped, labeled, own] = await check(shop, [
+      { key: 'Globex' },
+      { key: 'secret', label: 'Globex' },
+      { key: 'same', label: 'same' },
+    ]);
+
+    assert.match(swapped?.error ?? '', /the label of the customer/);
+    assert.deepEqual([labeled?.result, own?.result], ['added', 'added']);
+  });
 });
 
 describe('an import of an old file', () => {
