@@ -19,6 +19,7 @@ import { isSecret, KeyReader } from '../request/keys/key.ts';
 import { hashPlain } from '../request/keys/key-hash.ts';
 import { escapeValue } from '../request/keys/key-text.ts';
 import { clientId, clientWithValue, idPrefixOf } from './client-id.ts';
+import { hasBeenRegistered } from './known-clients.ts';
 import type { Records } from './records/records.ts';
 
 /** Returns the usual ID of a key as requests contain it, and then its plain ID if that differs. */
@@ -52,11 +53,8 @@ export function idInUse(ids: readonly string[], records: Records): string {
   const [first] = ids;
   assert(first !== undefined, 'each key has an ID');
   if (ids.length === 1) return first;
-  return ids.find((id) => hasHadCustomer(id, records)) ?? first;
-}
 
-function hasHadCustomer(client: string, records: Records): boolean {
-  const customer = { kind: 'customer', client } as const;
-  if (records.has(customer) || records.has({ kind: 'rotation', client })) return true;
-  return records.isDeleted(customer);
+  const hasHadCustomer = (client: string): boolean =>
+    hasBeenRegistered(client, records) || records.has({ kind: 'rotation', client });
+  return ids.find(hasHadCustomer) ?? first;
 }

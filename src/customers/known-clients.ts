@@ -8,6 +8,12 @@ export function hasRecord(id: string, records: Records): boolean {
   return kinds.some((kind) => records.ofClient(kind, id) !== undefined);
 }
 
+/** Returns whether a key has the record of a customer, even an expired or a removed one. */
+export function hasBeenRegistered(client: string, records: Records): boolean {
+  const id = { kind: 'customer', client } as const;
+  return records.has(id) || records.isDeleted(id);
+}
+
 /** Returns whether an ID is that of a team which has a record or a customer. */
 export function isKnownTeam(id: string, records: Records): boolean {
   if (!id.startsWith(TEAM_TAG)) return false;

@@ -7,6 +7,7 @@
  * After a rotation, the label of the customer names only the new key. An old key therefore never
  * outlasts its successor. Otherwise, `sluice block ACME` would succeed and leave the old key valid.
  */
+import { hasBeenRegistered } from './known-clients.ts';
 import type { Rotation } from './records/record.ts';
 import type { Records } from './records/records.ts';
 import { isStricter } from './records/revocation-rules.ts';
@@ -55,12 +56,6 @@ export function isReplaced(client: string, records: Records): boolean {
 
   // An expired customer is purged without a trace, which must not let its old key in again.
   return !records.awaitsFirstSync && records.predatesPurges({ kind: 'rotation', client });
-}
-
-/** Returns whether a key has the record of a customer, even an expired or a removed one. */
-export function hasBeenRegistered(client: string, records: Records): boolean {
-  const id = { kind: 'customer', client } as const;
-  return records.has(id) || records.isDeleted(id);
 }
 
 /** Returns the IDs whose blocks shut out a key: itself, its successors, and their teams. */

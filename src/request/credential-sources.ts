@@ -1,5 +1,6 @@
 /** Recognizes the headers, cookies and query parameters that carry API keys and tokens. */
 
+import { BEARER } from '../base/text/key-format.ts';
 import { CREDENTIAL_NAMES } from '../base/vocabulary/credential-names.ts';
 import type { KeySource } from '../config/config.ts';
 import { isCredential } from '../config/keys/key-sources.ts';
@@ -10,8 +11,6 @@ import { AmbiguousField } from './limited-request.ts';
 export const CREDENTIALS = (['header', 'query', 'cookie'] as const).flatMap((kind) =>
   CREDENTIAL_NAMES.map((name) => ({ kind, name })),
 );
-
-const BEARER = /^Bearer(?: |%20)+/i;
 
 /** Removes the scheme `Bearer` from a credential, also if its space is percent-encoded. */
 export function withoutBearer(credential: string): string {

@@ -3,10 +3,10 @@
 import { conflict, invalid } from '../../admin/problems.ts';
 import type { Config } from '../../config/config.ts';
 import { isReadFrom, writtenId } from '../../customers/client-id.ts';
+import { hasBeenRegistered } from '../../customers/known-clients.ts';
 import type { Listing } from '../../customers/records/record.ts';
 import { isLonger } from '../../customers/records/revocation-rules.ts';
 import { TEAM_TAG, teamId } from '../../customers/records/team-id.ts';
-import { hasBeenRegistered } from '../../customers/rotations.ts';
 import { isSecret } from '../../request/keys/key.ts';
 import type { AccountState, Operator } from '../account-state.ts';
 import { CUSTOMER_READERS } from '../account-state.ts';

@@ -145,7 +145,10 @@ function find(text: string, state: AccountState): Found {
   };
 }
 
-/** An IP address or an ID wins over a label, even if no customer has it. A bare key finds none. */
+/**
+ * An IP address or an ID wins over a label, even if no customer has that ID. An API key without its
+ * source names no customer here.
+ */
 function idsNamed(text: string, among: LabelOptions['among'], state: AccountState) {
   const options = { precision: 'exact', among, max: PAGE_SIZE } as const;
   const { named, byValue, byLabel, isCut } = resolveName(text, options, state);

@@ -71,12 +71,14 @@ export function customerChange(request: CustomerRequest, state: AccountState): C
   const { records } = state;
   const { refuses = [], keepsFields } = MODES[mode];
   const id = { kind: 'customer', client: name.id } as const;
+  const mayCreate = !refuses.includes('new');
+  const onlyCreates = refuses.includes('existing');
 
-  // The name comes first, because errors about fields contain the ID, which it could reveal.
-  if (!refuses.includes('new') && records.read(id) === undefined) checkNewName(request, state);
+  // The name is checked first. Errors about fields contain the ID, and the ID of a wrong name can
+  // contain an API key.
+  if (mayCreate && records.read(id) === undefined) checkNewName(request, state);
   const warnings = checkFields(request, state);
-  if (refuses.includes('existing') && stateOf(id, records) === 'expired')
-    warnings.push(REPLACES_EXPIRED);
+  if (onlyCreates && stateOf(id, records) === 'expired') warnings.push(REPLACES_EXPIRED);
 
   const readKept = () => (keepsFields ? records.customerEvenIfExpired(name.id) : undefined);
   const kept = readKept();
@@ -117,8 +119,9 @@ function refusalOf(state: RecordState, { name, mode }: CustomerRequest): Problem
     if (state === 'rotated') {
       return invalid('this key has been rotated', 'use its new key, or delete the row');
     }
-    if (state === 'expired')
+    if (state === 'expired') {
       return invalid('this customer has expired', `delete the row, or ${renew}`);
+    }
 
     const hint = 'delete the row, or let the key in again with sluice customer add';
     return invalid('this customer was removed', hint);
@@ -143,7 +146,7 @@ function refusalOf(state: RecordState, { name, mode }: CustomerRequest): Problem
 /**
  * Checks the name of a customer that has no valid record. A rotation also calls it for its new key.
  *
- * @throws ProblemError 400 if the name is a known mistake or a label, and 503 if that is unknown
+ * @throws ProblemError 400 if the name is a known mistake or a label, and 503 if labels are missing
  */
 export function checkNewName(
   { name, mode, batch }: Omit<CustomerRequest, 'fields'>,

@@ -22,7 +22,7 @@ import type { AccountState } from '../account-state.ts';
 
 /** A client, as a request names it. */
 export interface ClientName {
-  /** The ID of the client. It contains no credential, unless `bare` is one from another source. */
+  /** The ID of the client. It can contain an API key that was mistaken for a claim. */
   readonly id: string;
   /** The IDs that the same key can have in other records. It includes `id`. */
   readonly possibleIds: readonly string[];

@@ -11,7 +11,7 @@ import { invalid } from '../../admin/problems.ts';
 import type { KeySource } from '../../config/keys/key-sources.ts';
 import { formatSource } from '../../config/keys/key-sources.ts';
 import type { Records } from '../../customers/records/records.ts';
-import { ProblemError } from '../../http/problems/problem-error.ts';
+import { requireRecords } from '../writes/latest-records.ts';
 
 /** A value without its source, in the name of a new record. */
 interface BareValue {
@@ -48,15 +48,9 @@ export function refuseLabel(
   );
 }
 
-/** @throws ProblemError 503 if records may still be missing, and with them the label */
+/** @throws ProblemError 503 if the records that show what a bare value is may still be missing */
 export function requireLabels(records: Records): void {
-  if (!records.awaitsFirstSync) return;
-
-  throw new ProblemError({
-    status: 503,
-    detail: 'this instance has not loaded its records yet, so it cannot tell a key from a label',
-    hint: 'try again, or write the source in front of the key, as in header:x-api-key=abc',
-  });
+  requireRecords(records, 'try again, or write the source before the value: header:x-api-key=abc');
 }
 
 /** Names one of the customers with a label. It is an expired customer only if all have expired. */

@@ -154,7 +154,8 @@ function candidateOf(client: ClientPattern, records: Records): Candidate {
   const matchedBy = HASHED.test(value) ? 'hash' : 'value';
   if (ids.length === 1) return { id, matchedBy, client };
 
-  // Limits need the spelling that has this ID. Only its hash spells a plain ID.
+  // A limit computes the ID from the value again, so the value must be the reading that has this
+  // ID. No reading has a plain ID, so the hash then takes the place of the value.
   const spelling =
     [value, escapeValue(value)].find((each) => clientId({ source, value: each }) === id) ??
     id.slice(idPrefixOf(source).length);

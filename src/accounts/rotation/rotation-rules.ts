@@ -15,9 +15,10 @@
 import { conflict, invalid } from '../../admin/problems.ts';
 import { DAY_MS, DURATION_HINT, parseDuration } from '../../base/units.ts';
 import { writtenId } from '../../customers/client-id.ts';
+import { hasBeenRegistered } from '../../customers/known-clients.ts';
 import type { Listing, RecordId, RecordValue, Rotation } from '../../customers/records/record.ts';
 import { isStricter } from '../../customers/records/revocation-rules.ts';
-import { hasBeenRegistered, isReplaced, isRetired, oldKeysOf } from '../../customers/rotations.ts';
+import { isReplaced, isRetired, oldKeysOf } from '../../customers/rotations.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AccountState, Operator } from '../account-state.ts';
 import { requireScopeForBlock } from '../blocks/block-rules.ts';

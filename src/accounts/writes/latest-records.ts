@@ -5,7 +5,7 @@
  * next request is often faster. Fetching before each request would be simple, but one peer that
  * hangs would then stop all signups and delay all blocks. So the records in memory decide, unless
  * the answer is a 404 or a 409, or depends on more than the one record that the store compares.
- * `modes.ts` states the need of each entrance, and `needOf` in `write.ts` that of single changes.
+ * `modes.ts` states the need of each entrance. `needOf` in `write.ts` raises it for some changes.
  */
 import { CONFLICT, NOT_FOUND } from '../../base/network/statuses.ts';
 import type { Records } from '../../customers/records/records.ts';
@@ -87,13 +87,16 @@ export async function requireLatestRecords(records: Records, outcome?: string): 
 }
 
 /** @throws ProblemError 503 if any record may still be missing */
-export function requireRecords(records: Records): void {
+export function requireRecords(
+  records: Records,
+  hint = 'try again, or check its connection to Redis or to its peers',
+): void {
   if (!records.awaitsFirstSync) return;
 
   throw new ProblemError({
     status: 503,
     detail: 'this instance has not loaded its records yet',
-    hint: 'try again, or check its connection to Redis or to its peers',
+    hint,
   });
 }
 

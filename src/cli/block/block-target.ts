@@ -1,8 +1,7 @@
 /**
  * Finds the client that an argument of `sluice block` or `unblock` names. An IP address, an ID or
- * `source=value` always stands for itself. Any other text must be the exact
- * label of one customer or team, or the hash of one customer. An argument may be a credential, so
- * no error repeats it.
+ * `source=value` always stands for itself. Any other text must be the exact label of one customer
+ * or team, or the hash of one customer. An argument may be a credential, so no error repeats it.
  */
 import { SluiceError } from '../../base/errors.ts';
 import { FORBIDDEN } from '../../base/network/statuses.ts';
@@ -24,7 +23,7 @@ import type { ListedCustomer } from '../customer/customer-lookup.ts';
 import { AmbiguousName, searchCustomers } from '../customer/customer-lookup.ts';
 import { usageError } from '../program.ts';
 
-/** A block is urgent, and applies without its lookup, so it waits no longer than this for it. */
+/** A block is urgent, and also works without the ID of its customer, so each lookup ends soon. */
 const LOOKUP_TIMEOUT_MS = 500;
 
 const COMMA_HINT = 'to name several clients, pass them as separate arguments, without commas';

@@ -3,15 +3,13 @@
  * else, such as `undefined`, and anybody could then send that word to pass as the customer. Errors
  * do not contain the key. Stored customers are not checked, so they can be changed and revoked.
  */
-import { HASHED } from '../../base/text/key-format.ts';
+import { BEARER, HASHED } from '../../base/text/key-format.ts';
 import type { ClientPattern } from '../keys/key-sources.ts';
 import { formatSource, KEY_SOURCES, readClient } from '../keys/key-sources.ts';
 import type { ListingError } from '../keys/user-agent-patterns.ts';
 import { isPlaceholder } from '../secrets/secrets.ts';
 import { FORMULA, MISSING_VALUE } from './missing-values.ts';
 import { hasHeaderName, isQuoted, SCHEME } from './stray-text.ts';
-
-const BEARER = /^Bearer(?: |%20)+/i;
 
 /** Returns why anybody could guess a key, or `undefined` if nothing is wrong. */
 export function missingKeyErrorOf(client: ClientPattern): ListingError | undefined {
