@@ -154,8 +154,8 @@ function candidateOf(client: ClientPattern, records: Records): Candidate {
   const matchedBy = HASHED.test(value) ? 'hash' : 'value';
   if (ids.length === 1) return { id, matchedBy, client };
 
-  // A limit computes the ID from the value again, so the value must be the reading that has this
-  // ID. No reading has a plain ID, so the hash then takes the place of the value.
+  // A limit computes the ID from the value again, so it needs the spelling that gives this ID. If
+  // the key uses its plain ID, no spelling does, and the limit gets the hash instead.
   const spelling =
     [value, escapeValue(value)].find((each) => clientId({ source, value: each }) === id) ??
     id.slice(idPrefixOf(source).length);

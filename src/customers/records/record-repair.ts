@@ -29,9 +29,9 @@ const PAUSE_FACTOR = 4;
 const MAX_STEP_MS = 100;
 /**
  * A pass does not see what other instances write back behind it. It would keep writing records that
- * Redis has again, which can take over a minute. Meanwhile, a change that only one instance
- * knows would not spread. After this many milliseconds of pauses in a row, a pass therefore begins
- * again, if any record has been written back since its beginning.
+ * Redis has again, which can take over a minute. Meanwhile, a change that only one instance knows
+ * would not spread. After this many milliseconds of pauses in a row, a pass therefore begins again,
+ * if any record has been written back since its beginning.
  */
 const BEGIN_AGAIN_AFTER_MS = 5_000;
 /** Below all versions. */
