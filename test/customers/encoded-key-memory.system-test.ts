@@ -6,7 +6,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { hashInUseOf } from '../../src/customers/key-owners.ts';
 import { escapeValue } from '../../src/request/keys/key-text.ts';
-import { idOf, setup } from '../customers/caller-setup.ts';
+import { idOf, setup } from './caller-setup.ts';
 
 setFlagsFromString('--expose-gc');
 const collectGarbage: () => void = runInNewContext('gc');
