@@ -1,11 +1,45 @@
-/** Finds the block that still shuts a client out after its own block has ended. */
+/** Finds the blocks that shut a client out: its own, and those of its network, team or new key. */
 
-import { blockId, networksAround } from '../../customers/client-id.ts';
+import { definedFields } from '../../admin/json-values.ts';
+import { blockId, networksAround, shownId } from '../../customers/client-id.ts';
+import { labelOf } from '../../customers/known-clients.ts';
 import { TEAM_TAG } from '../../customers/records/team-id.ts';
 import { clientsBlockedWith } from '../../customers/rotations.ts';
 import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AccountState } from '../account-state.ts';
 import type { ClientName } from '../names/client-name.ts';
+import type { ClientBlock } from '../search/search-schema.ts';
+import { whyBlockIsWide } from './block-scope.ts';
+
+/**
+ * Returns all blocks that shut out the client with this ID, as `GET /v1/blocked` lists them.
+ *
+ * @param inFile the IDs in the setting `block`, which a search computes only once
+ */
+export function blocksOf(
+  id: string,
+  state: AccountState,
+  inFile: ReadonlySet<string> = new Set(state.config().block.map(blockId)),
+): ClientBlock[] {
+  const { records } = state;
+  const files = state.addressFiles();
+  const address = /^ip=([^/]+)/.exec(id)?.[1];
+  const networks = address === undefined ? [] : networksAround(id.slice('ip='.length));
+
+  const blocks: ClientBlock[] = [];
+  for (const each of new Set([...clientsBlockedWith(id, records), ...networks])) {
+    const names = { client: shownId(each), ...definedFields({ label: labelOf(each, records) }) };
+    if (inFile.has(each)) blocks.push({ ...names, source: 'file' });
+
+    const record = records.ofClient('block', each);
+    if (record === undefined) continue;
+    const isWide = whyBlockIsWide(each, state.config(), files) !== undefined;
+    blocks.push({ ...names, ...record, ...(isWide && { wide: true }) });
+  }
+
+  const file = address && files.blockingFile(address);
+  return file ? [...blocks, { client: `file:${file}`, source: 'file' }] : blocks;
+}
 
 /** Returns a block, of the records or the configuration, that covers a client. */
 export function coveringBlockOf(

@@ -30,6 +30,7 @@ import type { TopKeySearch } from '../search/client-search.ts';
 import { requireClientsAfter } from '../writes/latest-records.ts';
 import { writeRecord } from '../writes/write.ts';
 import { whyBlockIsWide } from './block-scope.ts';
+import { blocksOf } from './covering-blocks.ts';
 import type { ListingRequest } from './listing-rules.ts';
 import { checkListing } from './listing-rules.ts';
 
@@ -47,6 +48,9 @@ const Label = Type.Optional(
     description: 'The label of the customer or team, if the token may read customers.',
   }),
 );
+
+const BLOCK_STAYS =
+  'the client is blocked, and the block stays (to serve the client, also remove the block)';
 
 const LISTS = {
   block: {
@@ -154,7 +158,11 @@ export function exemptionRoutes(app: AdminApp, deps: AccountsDeps, topKeys: TopK
       const prepare = async () => {
         const name = readName('exemption', request.params.client, deps);
         await checkListing('exemption', listingRequestOf(request, name, topKeys, deps), deps);
-        return { id: { kind: 'exemption', client: name.id } as const, compute: () => request.body };
+        return {
+          id: { kind: 'exemption', client: name.id } as const,
+          compute: () => request.body,
+          effects: () => (blocksOf(name.id, deps).length > 0 ? [BLOCK_STAYS] : []),
+        };
       };
       const { after, outcome } = await writeRecord(request, 'replacement', prepare, deps);
       return { ...after, ...outcome };

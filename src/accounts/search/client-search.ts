@@ -19,15 +19,11 @@ import { clientId, networksAround, readBlockOrId } from '../../customers/client-
 import { hashInUseOf } from '../../customers/key-owners.ts';
 import { hasRecord, isKnownTeam } from '../../customers/known-clients.ts';
 import { TEAM_TAG } from '../../customers/records/team-id.ts';
-import {
-  clientsBlockedWith,
-  isRetired,
-  oldKeysOf,
-  rotationStateOf,
-} from '../../customers/rotations.ts';
+import { isRetired, oldKeysOf, rotationStateOf } from '../../customers/rotations.ts';
 import { teamIdOf } from '../../customers/team-blocks.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import type { AccountsDeps } from '../accounts-deps.ts';
+import { blocksOf } from '../blocks/covering-blocks.ts';
 import type { Candidate, LabelOptions } from '../names/resolve-name.ts';
 import { resolveName } from '../names/resolve-name.ts';
 import { whyTeamIsRequired } from '../writes/record-warnings.ts';
@@ -303,30 +299,28 @@ export class ClientSearch {
     const { records } = this.#deps;
     const address = /^ip=([^/]+)/.exec(id)?.[1];
     const networks = address === undefined ? [] : networksAround(id.slice('ip='.length));
-    const isIn = (kind: 'block' | 'exemption', clients: readonly string[]): boolean =>
-      [...clients, ...networks].some(
-        (each) => records.ofClient(kind, each) !== undefined || this.#inFile[kind].has(each),
-      );
-
-    const files = this.#deps.addressFiles();
-    const isBlockedByFile = address !== undefined && files.blockingFile(address) !== undefined;
-    const isExemptByFile = address !== undefined && files.isExempt(address);
+    const isListedAsExempt = [id, ...networks].some(
+      (each) => records.ofClient('exemption', each) || this.#inFile.exemption.has(each),
+    );
+    const isExemptByFile = address !== undefined && this.#deps.addressFiles().isExempt(address);
+    const teamName = id.startsWith(TEAM_TAG) && records.teams.nameOf(id.slice(TEAM_TAG.length));
     const customer = records.ofClient('customer', id);
     const team = this.#teamOf(id);
     const rotation = rotationStateOf(id, records);
     const oldKeys = oldKeysOf(id, records).filter((each) => !isRetired(each, records));
     const plan = customer?.plan ?? team?.plan;
-    const isBlocked = isBlockedByFile || isIn('block', clientsBlockedWith(id, records));
+    const blocks = blocksOf(id, this.#deps, this.#inFile.block);
     return {
       client: id,
       matchedBy,
       ...(customer && { customer }),
       ...(team && { team }),
+      ...(teamName && { teamName }),
       ...(rotation && { rotation }),
       ...(oldKeys.length > 0 && { oldKeys }),
       ...(plan !== undefined && !this.#plans.has(plan) && { hasUnknownPlan: true }),
-      ...(isBlocked && { blocked: true }),
-      ...((isExemptByFile || isIn('exemption', [id])) && { exempt: true }),
+      ...(blocks.length > 0 && { blocked: true, blocks }),
+      ...((isExemptByFile || isListedAsExempt) && { exempt: true }),
     };
   }
 

@@ -54,6 +54,15 @@ const Denials = Type.Object({
   lastAddress: Type.String({ description: 'The IP address of the request that was denied last.' }),
 });
 
+const Block = Type.Object({
+  client: Type.String({ description: 'Whom the block names, as `GET /v1/blocked` lists it.' }),
+  label: Type.Optional(Type.String()),
+  reason: Type.Optional(Type.String()),
+  expires: Expires,
+  source: Type.Optional(Type.Literal('file', { description: 'The block is in a file.' })),
+  wide: Flag('To change this block, a token needs the scope `all`.'),
+});
+
 const Match = Type.Object({
   client: Type.String({
     description: 'The ID of the client, or a key with several parts. Credentials are hashed.',
@@ -81,8 +90,12 @@ const Match = Type.Object({
       { description: 'The team that matches, or the team of the customer that matches.' },
     ),
   ),
+  teamName: Type.Optional(
+    Type.String({ description: 'If the match is a team, its name without the escapes of an ID.' }),
+  ),
   hasUnknownPlan: Flag('No limit has the plan of the client, so it gets the default rates.'),
   blocked: Flag('The client is blocked on all routes, alone or with its network, team or new key.'),
+  blocks: Type.Optional(Type.Array(Block, { description: 'The blocks behind `blocked`.' })),
   rotation: RotationState,
   oldKeys: Type.Optional(
     Type.Array(Type.String(), {
@@ -158,6 +171,8 @@ export const SearchResultSchema = Type.Object(
 export type SearchResult = Static<typeof SearchResultSchema>;
 /** A client that a search has found. */
 export type SearchMatch = Static<typeof Match>;
+/** A block that shuts out a client. */
+export type ClientBlock = Static<typeof Block>;
 /** The state of a client in one limit. */
 export type ClientQuota = Static<typeof Quota>;
 /** A limit in which the state of a client is not known. */

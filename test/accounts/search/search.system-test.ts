@@ -139,6 +139,31 @@ describe('the search for a client', () => {
     assert.equal((await onlyMatch(app, 'late')).quotas?.[0]?.denied, true);
   });
 
+  it('lists every block of a client, which an exemption does not end', async () => {
+    await using app = await start({}, { block: ['192.0.2.0/24'] });
+    const team = 'customer:team=Smith%2C%20Jones';
+    const block = { reason: 'unpaid', expires: '2999-01-01T00:00:00.000Z' };
+    await call(app, 'PUT', '/v1/customers/ada', { label: 'Ada', team: 'Smith, Jones' });
+    await call(app, 'PUT', '/v1/blocked/header:x-api-key=ada', {});
+    await call(app, 'PUT', `/v1/blocked/${encodeURIComponent(team)}`, block);
+
+    const { client, blocks } = await onlyMatch(app, 'Ada');
+    assert.deepEqual(blocks, [
+      { client, label: 'Ada' },
+      { client: team, ...block },
+    ]);
+    assert.equal((await onlyMatch(app, team)).teamName, 'Smith, Jones');
+    assert.deepEqual((await onlyMatch(app, '192.0.2.7')).blocks, [
+      { client: 'ip=192.0.2.0/24', source: 'file' },
+    ]);
+
+    for (const name of ['192.0.2.7', 'header:x-api-key=ada']) {
+      const exemption = await call(app, 'PUT', `/v1/exempt/${name}`, {});
+      assert.match(JSON.stringify(exemption), /the block stays/);
+    }
+    assert.deepEqual(await call(app, 'PUT', '/v1/exempt/198.51.100.7', {}), {});
+  });
+
   it('leads from a label to the counter of a later alternative, and resets it by ID', async () => {
     await using app = await start({
       api: { key: 'header:x-tenant|header:x-api-key', rate: '1/1mo' },
