@@ -5,6 +5,7 @@ import type { ScopedRequest } from '../admin/guard.ts';
 import { hasScope, requireScope } from '../admin/guard.ts';
 import type { RecentDenials } from '../base/vocabulary/denials.ts';
 import type { AccountState, Operator } from './account-state.ts';
+import type { LastUse } from './customers/last-use-schema.ts';
 import type { RecordRoom } from './writes/record-room.ts';
 
 /** What the routes need in addition to the admin listener's own dependencies. */
@@ -18,6 +19,13 @@ export interface AccountsDeps extends AdminDeps, AccountState {
    * instance without Redis has no history.
    */
   readonly denialHistory?: { read(customer: string): Promise<RecentDenials[]> } | undefined;
+  /**
+   * Reads the last uses of the customers with these IDs. The result is empty while Redis is
+   * unavailable. An instance without Redis records no uses.
+   */
+  readonly lastUses?:
+    | { read(customers: readonly string[]): Promise<ReadonlyMap<string, LastUse>> }
+    | undefined;
 }
 
 /** Returns the sender of a request, as the rules see it. */

@@ -19,6 +19,7 @@ import { closed, PAGE_SIZE, PageEnd, PageQuery, routeOptions } from '../route-op
 import type { Need } from '../writes/latest-records.ts';
 import { onLatestRecords, requireClientsAfter, requireRecords } from '../writes/latest-records.ts';
 import { ClientId, CustomerSchema, MAX_KEY_LENGTH } from './customer-schema.ts';
+import { LastUseSchema } from './last-use-schema.ts';
 
 const ListedCustomer = Type.Object({
   client: ClientId,
@@ -39,7 +40,10 @@ const CustomersQuery = Type.Object(
   },
   closed,
 );
-const Page = Type.Object({ clients: Type.Array(ListedCustomer), ...PageEnd.properties });
+const Page = Type.Object({
+  clients: Type.Array(Type.Object({ ...ListedCustomer.properties, ...LastUseSchema.properties })),
+  ...PageEnd.properties,
+});
 
 const Search = Type.Object(
   {
@@ -92,7 +96,11 @@ export function customerListRoutes(app: AdminApp, deps: AccountsDeps): void {
       const page = await (team === undefined
         ? records.list('customer', after, PAGE_SIZE)
         : records.listTeam(team, after, PAGE_SIZE));
-      const clients = page.map(({ client, value }) => listed(client, value, records));
+      const uses = await deps.lastUses?.read(page.map(({ client }) => client));
+      const clients = page.map(({ client, value }) => ({
+        ...listed(client, value, records),
+        ...uses?.get(client),
+      }));
       return { clients, next: page[PAGE_SIZE - 1]?.client };
     },
   );

@@ -10,6 +10,7 @@ import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { AccountsDeps } from '../accounts-deps.ts';
 import type { TopKeySearch } from './client-search.ts';
 import { ClientSearch } from './client-search.ts';
+import type { SearchMatch, SearchResult } from './search-schema.ts';
 import { SearchResultSchema } from './search-schema.ts';
 
 const Search = Type.Object(
@@ -55,7 +56,7 @@ export function searchRoutes(app: AdminApp, deps: AccountsDeps, topKeys: TopKeyS
         response: { 200: SearchResultSchema, ...problems(400, 401, 404, 413, 415) },
       },
     },
-    ({ body }) => {
+    async ({ body }) => {
       const { limit, key, until } = body;
       const text = body.text.trim();
       if (text === '') throw invalid('text is empty');
@@ -68,7 +69,21 @@ export function searchRoutes(app: AdminApp, deps: AccountsDeps, topKeys: TopKeyS
       }
 
       const search = new ClientSearch(deps, topKeys, { limit, until });
-      return key === undefined ? search.find(text) : search.findKey(key, text);
+      const result = await (key === undefined ? search.find(text) : search.findKey(key, text));
+      return withLastUses(result, deps);
     },
   );
+}
+
+/** Adds the last use to each registered customer of a result, with one reading for all of them. */
+async function withLastUses(result: SearchResult, deps: AccountsDeps): Promise<SearchResult> {
+  const { matches, selected } = result;
+  const customers = [...matches, selected].flatMap((each) => (each?.customer ? each.client : []));
+  const uses = await deps.lastUses?.read(customers);
+  const withUse = (match: SearchMatch): SearchMatch => ({ ...match, ...uses?.get(match.client) });
+  return {
+    ...result,
+    matches: matches.map(withUse),
+    ...(selected && { selected: withUse(selected) }),
+  };
 }

@@ -3,6 +3,7 @@ import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import { BannedMs, Counter, Expires, LimitName, Override } from '../../admin/schemas.ts';
 import { DENIAL_RETENTION_HOURS } from '../../base/vocabulary/denials.ts';
+import { LastUseSchema } from '../customers/last-use-schema.ts';
 import { RotationState } from '../rotation/rotation-schema.ts';
 
 /** A search returns at most this many clients. */
@@ -103,6 +104,7 @@ const Match = Type.Object({
     }),
   ),
   exempt: Flag('The client is exempt from all limits.'),
+  ...LastUseSchema.properties,
   denials: Type.Optional(
     Type.Array(Denials, {
       description:

@@ -61,6 +61,20 @@ export function rotationText({ rotation, oldKeys }) {
 }
 
 /**
+ * Says when a registered customer was last used, to the minute. It never says "never", because
+ * Sluice knows only the time in which it has been watching.
+ * @param {Pick<Match, 'lastUsedAt' | 'watchedSince' | 'unusedSince'>} customer
+ */
+export function lastUseText({ lastUsedAt, watchedSince, unusedSince }) {
+  /** @param {string} time */
+  const minuteOf = (time) => time.replace(/:\d\d\.\d+Z$/, 'Z');
+  if (unusedSince !== undefined) return `not since ${minuteOf(unusedSince)}`;
+  if (lastUsedAt === undefined) return 'unknown';
+  if (watchedSince === undefined) return minuteOf(lastUsedAt);
+  return `${minuteOf(lastUsedAt)} or later, not since ${minuteOf(watchedSince)}`;
+}
+
+/**
  * Says that a client is blocked, if it is.
  * @param {Match} match
  */
