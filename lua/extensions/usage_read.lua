@@ -5,7 +5,8 @@ KEYS[1]  the set to scan
 then any number of sets in which to look up each member of the page
 
 ARGV[1]  the cursor of the scan, which begins with "0"
-ARGV[2]  number of entries of the page, which a scan meets only roughly
+ARGV[2]  number of entries of the page, which a scan meets only roughly. With 0, ARGV[1] is a member
+         instead, and the page has only that member.
 then for each set to look up:
          what its members have in front of the members of KEYS[1]
 
@@ -20,7 +21,13 @@ Reply    [1] the cursor for the next page, or "0" after the last page
 --- @include "server_run"
 
 local scanned_key = KEYS[1]
-local reply = redis.call('ZSCAN', scanned_key, ARGV[1], 'COUNT', ARGV[2])
+local reply
+if ARGV[2] == '0' then
+  local score = redis.call('ZSCORE', scanned_key, ARGV[1])
+  reply = { '0', score and { ARGV[1], score } or {} }
+else
+  reply = redis.call('ZSCAN', scanned_key, ARGV[1], 'COUNT', ARGV[2])
+end
 local page = reply[2]
 
 local found = {}

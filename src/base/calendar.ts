@@ -44,6 +44,16 @@ export function periodAt(
   return { start: startOfDate(dates.start, timeZone), end: startOfDate(dates.end, timeZone) };
 }
 
+/** Returns whether a Unix time lies in a period. */
+export function contains({ start, end }: Period, time: number): boolean {
+  return start <= time && time < end;
+}
+
+/** Returns the date in a time zone, such as `2026-10-31`. */
+export function dateAt(now: number, timeZone: string): string {
+  return new Date(wallClock(now, timeZone)).toISOString().slice(0, 'YYYY-MM-DD'.length);
+}
+
 /** Returns the first date of the period that contains `today`, and that of the next period. */
 function datesOfPeriod(today: number, unit: CalendarUnit, firstDay: number): Period {
   if (unit === 'd') return { start: today, end: today + DAY_MS };

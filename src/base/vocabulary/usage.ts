@@ -16,6 +16,21 @@ export interface KeyUsage extends UsageCounts {
   /** The ID of the key. It contains no spaces. */
   readonly key: string;
   readonly model: string;
+  /** The ID of the registered customer who has sent the requests, if they have `terms`. */
+  readonly customer?: string | undefined;
+  /** Only the requests of registered customers under a monthly limit have terms. */
+  readonly terms?: UsageTerms | undefined;
+}
+
+/** What all requests under one plan of a monthly limit have in common on one day. */
+export interface UsageTerms {
+  readonly limit: string;
+  /** The date in the limit's time zone, such as `2026-10-31`. */
+  readonly day: string;
+  /** The name of the plan, or `(default)` or `(override)`. */
+  readonly plan: string;
+  /** The units of a month, if the plan has a monthly rate. */
+  readonly quota: number | undefined;
 }
 
 /** The name under which all usage without a listed model is shown. */

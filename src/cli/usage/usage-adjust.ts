@@ -27,14 +27,8 @@ import { withoutNotes } from '../client/client-argument.ts';
 import type { CsvFile, RowError } from '../import/csv-file.ts';
 import { print, printError, usageError } from '../program.ts';
 import type { UsageFlags } from './usage.ts';
-import {
-  checkedAdminOf,
-  isPeriod,
-  PERIOD_HINT,
-  shortTime,
-  USAGE_TIMEOUT_MS,
-  usagePath,
-} from './usage.ts';
+import { checkedAdminOf, isPeriod, PERIOD_HINT, USAGE_TIMEOUT_MS, usagePath } from './usage.ts';
+import { shortTime } from './usage-table.ts';
 
 /** The flags of `sluice usage adjust`. */
 export interface AdjustFlags extends UsageFlags {

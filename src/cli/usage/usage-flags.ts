@@ -34,9 +34,12 @@ export function addUsage(program: Command, exit: Exit): void {
   subcommand('list', 'list what clients have used; exits with 1 if the period is incomplete')
     .argument('[client]', `${CLIENT_HELP} (default: all clients)`)
     .addOption(
-      new Option('--by <rows>', 'a row for each key (default), or for each key and model').choices([
+      new Option('--by <rows>', 'a row for each key (default), or for each of its parts').choices([
         'key',
         'model',
+        'day',
+        'plan',
+        'customer',
       ]),
     )
     .addOption(currencyOption())

@@ -1,16 +1,15 @@
 /** `sluice usage list` and `sluice usage acknowledge`, through a running instance. */
 import { text as textOf } from 'node:stream/consumers';
 import { parse } from 'csv-parse/sync';
-import { formatMoney } from '../../base/money.ts';
 import { printable, printableJson } from '../../base/text/printable.ts';
-import { formatTable } from '../../base/text/table.ts';
 import type { AcknowledgmentResult } from '../../extensions/usage/correction-routes.ts';
-import type { GapFields, UsageListBody, UsageRow } from '../../extensions/usage/usage-schema.ts';
+import type { GapFields, UsageListBody } from '../../extensions/usage/usage-schema.ts';
 import { callAdmin, streamAdmin } from '../client/admin-client.ts';
 import type { AdminListener } from '../client/admin-listener.ts';
 import { parseAdminFlag } from '../client/admin-listener.ts';
 import { withoutNotes } from '../client/client-argument.ts';
 import { print, printError, usageError } from '../program.ts';
+import { shortTime, usageTable } from './usage-table.ts';
 
 /** The flags that all subcommands of `sluice usage` have. */
 export interface UsageFlags {
@@ -137,16 +136,22 @@ export function usagePath(limit: string): string {
   return `/v1/limits/${encodeURIComponent(limit)}/usage`;
 }
 
-/** Returns a time in UTC without its milliseconds, and only the date if it is midnight. */
-export function shortTime(time: string): string {
-  return time.replace(/\.\d+Z$/, 'Z').replace('T00:00:00Z', '');
-}
-
-/** The client may be an API key, so it is sent only in a body. */
-async function findKey(admin: AdminListener, limit: string, client: string): Promise<string> {
+/**
+ * Returns the key under which a limit lists a client, and prints a note if that is the client's
+ * team. The client may be an API key, so it is sent only in a body.
+ */
+export async function findKey(
+  admin: AdminListener,
+  limit: string,
+  client: string,
+): Promise<string> {
   const options = { method: 'POST', body: { client: withoutNotes(client) }, field: 'key' } as const;
   const response = await callAdmin(admin, `${usagePath(limit)}/search`, options);
-  return (response as { readonly key: string }).key;
+  const { key, team } = response as { readonly key: string; readonly team?: string };
+  if (team !== undefined && team !== client && key !== client) {
+    printError(`this is the usage of the whole team ${team} (usage list --by customer splits it)`);
+  }
+  return key;
 }
 
 async function download(
@@ -194,36 +199,8 @@ function jsonExport(text: string, flags: ListFlags): Export {
   }
   if (!Array.isArray(list?.usage)) throw invalidList();
 
-  const output = flags.json ? `${printableJson(list)}\n` : tableOf(list.usage);
+  const output = flags.json ? `${printableJson(list)}\n` : usageTable(list.usage);
   return { output, gaps: [list, ...list.usage], formerLimits: list.formerLimits ?? [] };
-}
-
-/** Returns a table with the largest usage first, and without the columns that no row needs. */
-function tableOf(rows: readonly UsageRow[]): string {
-  if (rows.length === 0) return 'no usage in this period\n';
-
-  const amount = ({ currency }: UsageRow, units: number | undefined): string => {
-    if (units === undefined) return '';
-    return currency === undefined ? String(units) : formatMoney(units);
-  };
-  const cells: Record<string, (row: UsageRow) => string> = {
-    KEY: (row) => row.key,
-    LABEL: (row) => row.label,
-    MODEL: (row) => row.model ?? '',
-    UNITS: (row) => amount(row, row.units),
-    ADJUSTED: (row) => amount(row, row.adjustedUnits || undefined),
-    ESTIMATED: (row) => amount(row, row.estimatedUnits || undefined),
-    QUOTA: (row) => amount(row, row.quota),
-    FROM: (row) => shortTime(row.from),
-    TO: (row) => shortTime(row.to),
-    INCOMPLETE: (row) => (row.incompleteSince === undefined ? '' : 'yes'),
-  };
-  const columns = Object.entries(cells).filter(([, cellOf]) => rows.some((row) => cellOf(row)));
-  const sorted = rows.toSorted((a, b) => b.units - a.units || (a.key < b.key ? -1 : 1));
-  return formatTable(
-    columns.map(([heading]) => heading),
-    sorted.map((row) => columns.map(([, cellOf]) => cellOf(row))),
-  );
 }
 
 /** Returns `from … to …` for the time that covers all marks, or `undefined` without a mark. */

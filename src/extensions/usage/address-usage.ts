@@ -34,7 +34,7 @@ export class AddressUsage implements UsageCounter {
   }
 
   addIfCustomer(total: string, usage: KeyUsage, question: AddressQuestion): void {
-    const id = `${total} ${usage.key} ${question.clientIp} ${usage.model}`;
+    const id = `${total} ${usage.key} ${question.clientIp} ${usage.model} ${usage.customer}`;
     const held = this.#held.get(id);
     if (held !== undefined) this.#held.set(id, { ...held, usage: plus(held.usage, usage) });
     else if (this.#held.size < MAX_HELD) this.#held.set(id, { total, usage, question });

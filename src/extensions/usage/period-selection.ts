@@ -6,7 +6,7 @@
  * today's calendar, and is listed with it. So successive lists of `last` have each period once.
  */
 import type { Calendar, CalendarUnit, Period } from '../../base/calendar.ts';
-import { periodAt, startOfDate } from '../../base/calendar.ts';
+import { contains, periodAt, startOfDate } from '../../base/calendar.ts';
 import { DAY_MS } from '../../base/units.ts';
 
 /** How a limit divides time today. */
@@ -190,8 +190,4 @@ export function unitOf({ start, end }: Period): CalendarUnit {
   const days = (end - start) / DAY_MS;
   if (days < 4) return 'd';
   return days < 14 ? 'w' : 'mo';
-}
-
-function contains({ start, end }: Period, time: number): boolean {
-  return start <= time && time < end;
 }

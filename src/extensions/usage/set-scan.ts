@@ -29,6 +29,8 @@ type PageReply = [
 
 /** A scan of Redis begins and ends with this cursor. */
 const SCAN_BOUNDARY = '0';
+/** As the size of a page, it makes `usage_read.lua` look up a member instead of scanning. */
+const ONE_MEMBER = 0;
 const MAX_PAGE = 1_000;
 /** This many lookups block Redis for a few milliseconds. */
 const LOOKUPS_PER_PAGE = 3_000;
@@ -90,6 +92,24 @@ export async function* scanGrowingSet(
     yield entries;
   }
   if (scanned < (firstSize ?? 0) || scanned > lastSize) throw interrupted();
+}
+
+/**
+ * Returns the entry of one member, or no entry if the set lacks it.
+ *
+ * @throws StoreError if Redis is unavailable
+ */
+export async function lookUpMember(
+  runner: ScriptRunner,
+  redisKey: string,
+  member: string,
+  lookups: readonly Lookup[],
+): Promise<ScannedEntry[]> {
+  const keys = [redisKey, ...lookups.map((lookup) => lookup.redisKey)];
+  const args = [member, ONE_MEMBER, ...lookups.map(({ prefix }) => prefix)];
+  const read = () => runner.run(loadScript('usage_read'), keys, args);
+  const [, , , page, found] = (await read().catch(read)) as PageReply;
+  return entriesOf(page, found);
 }
 
 function entriesOf(page: readonly string[], found: PageReply[4]): ScannedEntry[] {

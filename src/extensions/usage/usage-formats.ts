@@ -67,8 +67,9 @@ export async function* asCsv(list: UsageList): AsyncGenerator<string> {
 function columnsOf({ isMoney, grouping, formerLimits }: UsageList): Column[] {
   const columns: Column[] = [...FIRST_COLUMNS];
   if (isMoney) columns.push('amount', 'estimatedAmount', 'currency');
-  if (grouping === 'model') columns.push('model');
-  else columns.push('quota', 'percentUsed');
+  if (grouping === 'key') columns.push('quota', 'percentUsed');
+  else columns.push(grouping);
+  if (grouping === 'customer') columns.push('customerLabel');
   columns.push('incompleteUntil');
   if (formerLimits.length > 0) columns.push('formerLimits');
   columns.push('adjustedUnits');

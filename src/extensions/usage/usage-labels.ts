@@ -104,3 +104,22 @@ export function labelLookup(
     return labels;
   };
 }
+
+/** Returns the labels of customers, by their IDs. A removed customer has none. */
+export async function customerLabels(
+  clients: readonly string[],
+  expired: Pick<ExpiredLabels, 'read'>,
+  records: Records,
+): Promise<Map<string, string>> {
+  const purged = clients.filter(
+    (client) =>
+      records.customerEvenIfExpired(client) === undefined &&
+      !records.isDeleted({ kind: 'customer', client }),
+  );
+  const labels = await expired.read(purged);
+  for (const client of clients) {
+    const label = records.customerEvenIfExpired(client)?.label;
+    if (label !== undefined) labels.set(client, label);
+  }
+  return labels;
+}

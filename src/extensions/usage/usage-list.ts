@@ -4,22 +4,23 @@ import type { AdminDeps } from '../../admin/admin-deps.ts';
 import type { Period } from '../../base/calendar.ts';
 import { decimalDollars } from '../../base/money.ts';
 import { yieldingPages } from '../../base/pages.ts';
-import { NO_MODEL } from '../../base/vocabulary/usage.ts';
 import { countsMoney, customersOf } from '../../config/config.ts';
 import { usageUnitOf } from '../../limiter/plans/usage-periods.ts';
+import { isDimension } from './breakdown.ts';
 import { KeyPeriods } from './key-periods.ts';
 import type { ListContents, ListedPeriod } from './list-contents.ts';
 import { isSamePeriod, rowEndOf, unitOf } from './period-selection.ts';
 import type { RedisUsage, UsageCompleteness } from './redis-usage.ts';
 import { interrupted } from './set-scan.ts';
 import { shortenedStart } from './team-rows.ts';
-import type { AdjustedUsage } from './usage-counts.ts';
-import { hasExcessCredit, NO_USAGE, withAdjustments } from './usage-counts.ts';
-import { labelLookup } from './usage-labels.ts';
+import type { AdjustedPart, KeyTotal } from './usage-counts.ts';
+import { hasExcessCredit, NO_USAGE, REST, withAdjustments } from './usage-counts.ts';
+import { customerLabels, labelLookup } from './usage-labels.ts';
 import type { Gap } from './usage-losses.ts';
 import { RENAMED } from './usage-losses.ts';
 import type { GapFields, UsageRow } from './usage-schema.ts';
-import type { KeyTotal, UsageGrouping } from './usage-tables.ts';
+import { OTHER } from './usage-schema.ts';
+import type { UsageGrouping } from './usage-tables.ts';
 
 /** Where a list gets its data. */
 export type UsageSource = Pick<RedisUsage, 'tables' | 'labels' | 'completeness' | 'settlingMs'>;
@@ -33,6 +34,8 @@ export interface RowChoice {
 
 interface LabeledTotal extends KeyTotal {
   readonly label: string;
+  /** With rows by customer, the labels of the customers, by their IDs. */
+  readonly partLabels: ReadonlyMap<string, string>;
 }
 
 /** What all rows with the same periods share. */
@@ -44,8 +47,8 @@ interface SharedFields {
 
 /** Rows that are written in one iteration of the event loop, which takes a few milliseconds. */
 const ROWS_PER_ITERATION = 250;
-/** A list of up to this many keys is read before its response begins, so it cannot break off. */
-const KEYS_READ_AHEAD = 20_000;
+/** A list of up to this many rows is read before its response begins, so it cannot break off. */
+const ROWS_READ_AHEAD = 20_000;
 
 /** One export of usage. Call {@link open}, and then take its {@link pages} once. */
 export class UsageList {
@@ -118,14 +121,14 @@ export class UsageList {
    * @throws StoreError if Redis is unavailable
    */
   async open(): Promise<void> {
-    let keys = 0;
-    while (keys < KEYS_READ_AHEAD && !this.#isReadCompletely) {
+    let rows = 0;
+    while (rows < ROWS_READ_AHEAD && !this.#isReadCompletely) {
       const page = await this.#unread.next();
       if (page.done) {
         this.#isReadCompletely = true;
       } else {
         this.#readAhead.push(page.value);
-        keys += page.value.length;
+        rows += page.value.reduce((sum, { parts }) => sum + parts.length, 0);
       }
     }
 
@@ -155,7 +158,7 @@ export class UsageList {
   rowWithoutKey(): UsageRow {
     const { own } = this.#contents;
     const period = this.#possiblePeriods().find(({ name }) => this.#gaps.has(name)) ?? own;
-    const nothing = this.#usageFields({ model: NO_MODEL, ...NO_USAGE, adjustedUnits: 0 });
+    const nothing = this.#usageFields({ name: REST, ...NO_USAGE, adjustedUnits: 0 });
     return { key: '', label: '', ...nothing, ...this.#timesOf([period]), ...this.gap };
   }
 
@@ -165,10 +168,12 @@ export class UsageList {
     const labelsOf = labelLookup(limit, labels, this.#deps);
     const groups = Map.groupBy(periods, rowEndOf).values();
     const names = groups.map((group) => group.map(({ name }) => name)).toArray();
-    for await (const page of tables.read(names, this.grouping)) {
-      const totals = this.#key === undefined ? page : page.filter(({ key }) => key === this.#key);
+    for await (const totals of tables.read(names, this.grouping, this.#key)) {
       const found = await labelsOf(totals.map(({ key }) => key));
-      yield totals.map((total) => ({ ...total, label: found.get(total.key) ?? '' }));
+      const parts = this.grouping === 'customer' ? totals.flatMap((total) => total.parts) : [];
+      const customers = parts.map(({ name }) => name).filter((name) => name !== REST);
+      const partLabels = await customerLabels(customers, labels, this.#deps.records);
+      yield totals.map((total) => ({ ...total, label: found.get(total.key) ?? '', partLabels }));
     }
   }
 
@@ -176,7 +181,7 @@ export class UsageList {
     const { limit } = this.#contents;
     const customers = customersOf(this.#deps.config()) ?? [];
     for (const total of totals) {
-      const { key, label, periods } = total;
+      const { key, label, partLabels, periods } = total;
       const { fields, quotaPeriod } = this.#sharedFieldsOf(periods);
       const quota =
         limit && quotaPeriod && this.#deps.keys().quotaOf(limit.name, key, quotaPeriod, customers);
@@ -186,8 +191,9 @@ export class UsageList {
         times.incompleteSince = times.from;
         times.incompleteUntil = times.to;
       }
-      for (const usage of withAdjustments(total)) {
-        yield { key, label, ...this.#usageFields(usage), ...quotaFields(usage, quota), ...times };
+      for (const part of withAdjustments(total)) {
+        const usage = this.#usageFields(part, partLabels.get(part.name));
+        yield { key, label, ...usage, ...quotaFields(part, quota), ...times };
       }
     }
   }
@@ -213,7 +219,7 @@ export class UsageList {
   /** A quota says nothing about units of another kind, or of a longer time. */
   #quotaPeriodOf(periods: readonly ListedPeriod[]): Period | undefined {
     const { limit, isMoney } = this.#contents;
-    if (this.grouping === 'model' || limit === undefined) return undefined;
+    if (this.grouping !== 'key' || limit === undefined) return undefined;
     if (countsMoney(limit) !== isMoney) return undefined;
 
     const billing = periods[0]?.billing;
@@ -245,16 +251,17 @@ export class UsageList {
   }
 
   /** Returns the fields that say what was used. */
-  #usageFields({
-    model,
-    units,
-    estimatedUnits,
-    estimatedRequests,
-    adjustedUnits,
-  }: AdjustedUsage): Omit<UsageRow, 'key' | 'label' | 'from' | 'to'> {
+  #usageFields(
+    { name, units, estimatedUnits, estimatedRequests, adjustedUnits }: AdjustedPart,
+    customerLabel = '',
+  ): Omit<UsageRow, 'key' | 'label' | 'from' | 'to'> {
+    const { grouping } = this;
     const money = this.isMoney ? moneyFields(units, estimatedUnits) : undefined;
     const counts = { units, estimatedUnits, estimatedRequests, adjustedUnits, ...money };
-    return this.grouping === 'model' ? { model, ...counts } : counts;
+    if (!isDimension(grouping)) return grouping === 'model' ? { model: name, ...counts } : counts;
+
+    const label = grouping === 'customer' && { customerLabel };
+    return { [grouping]: name === REST ? OTHER : name, ...label, ...counts };
   }
 }
 
@@ -273,7 +280,7 @@ function wholeOf({ start, end }: Period): Gap {
 
 /** The percentage is rounded down to two decimals, so that 100 means that nothing is left. */
 function quotaFields(
-  { units, estimatedUnits }: AdjustedUsage,
+  { units, estimatedUnits }: AdjustedPart,
   quota: number | undefined,
 ): Pick<UsageRow, 'quota' | 'percentUsed'> {
   if (quota === undefined) return {};

@@ -14,6 +14,14 @@ export const GapFields = Type.Object({
   ),
 });
 
+/** Names the last row of a key, which has all units that its breakdown lacks. */
+export const OTHER = '(other)';
+
+function partName(meaning: string, by: string) {
+  const description = `${meaning}, or \`${OTHER}\` in the last row of a key. Only with \`by=${by}\`.`;
+  return Type.Optional(Type.String({ description }));
+}
+
 const Row = Type.Object({
   key: Type.String({ description: 'Credentials are hashed.' }),
   label: Type.String({
@@ -26,6 +34,10 @@ const Row = Type.Object({
         'that is not listed under any model.',
     }),
   ),
+  day: partName('The date in the time zone of the limit', 'day'),
+  plan: partName('The plan that applied to the requests, `(default)`, `(override)`', 'plan'),
+  customer: partName('The ID of the customer who sent the requests', 'customer'),
+  customerLabel: Type.Optional(Type.String({ description: 'The current label of `customer`.' })),
   units: Type.Integer({
     description:
       'The units that are known exactly, for example because the upstream reported them. ' +
@@ -49,8 +61,8 @@ const Row = Type.Object({
   quota: Type.Optional(
     Type.Integer({
       description:
-        'The units that the key may use. Present only for the current period. Omitted with ' +
-        '`by=model`, for an unlimited key, or if the key’s plan is uncertain.',
+        'The units that the key may use. Present only for the current period. Omitted in the ' +
+        'parts of a key, for an unlimited key, or if the key’s plan is uncertain.',
     }),
   ),
   percentUsed: Type.Optional(
@@ -65,7 +77,7 @@ const Row = Type.Object({
   to: Type.String({ description: 'When the period ends.' }),
   ...GapFields.properties,
   adjustedUnits: Type.Integer({
-    description: 'The sum of the adjustments. With `by=model`, the row without a model has it.',
+    description: 'The sum of the adjustments. If a key has several rows, the last row has it.',
   }),
 });
 

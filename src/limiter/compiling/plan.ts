@@ -8,9 +8,10 @@ import assert from 'node:assert/strict';
 import type { Policy } from '../../algorithms/policy.ts';
 import { ALGORITHMS, algorithmOf } from '../../algorithms/registry.ts';
 import type { Period } from '../../base/calendar.ts';
-import { DEFAULT_CALENDAR, periodAt } from '../../base/calendar.ts';
+import { contains, DEFAULT_CALENDAR, dateAt, periodAt } from '../../base/calendar.ts';
 import type { Clock } from '../../base/clock.ts';
 import type { Priority } from '../../base/vocabulary/limit-options.ts';
+import type { UsageTerms } from '../../base/vocabulary/usage.ts';
 import type { LimitConfig } from '../../config/config.ts';
 import { countsMoney } from '../../config/config.ts';
 import type { PlanShape } from '../../config/schema/shapes.ts';
@@ -45,6 +46,8 @@ export interface Plan {
   readonly policyField: string;
   /** The name under which usage is counted for invoices. Only limits with a calendar have it. */
   readonly total: string | undefined;
+  /** What the usage of today is broken down by. Only limits with a monthly rate have it. */
+  readonly terms: UsageTerms | undefined;
   /** The priority of the customer's requests, on routes that set none. */
   readonly priority: Priority | undefined;
 }
@@ -69,9 +72,12 @@ export type PlanNumbers = Partial<PlanShape>;
 /** Returns the plan of a customer whose months begin on `firstDay`, by default at this time. */
 export type PlanAt = (firstDay?: number, now?: number) => Plan;
 
-/** A plan, and the time in which none of its calendar periods ends. */
-interface DatedPlan extends Period {
+/** A plan with a calendar. No period ends within a day. */
+interface DatedPlan {
   readonly plan: Plan;
+  readonly day: Period;
+  /** The time in which none of the calendar periods ends, so that the rates stay the same. */
+  readonly ofRates: Period;
 }
 
 /** What a rate counts, with the texts that tell its counters and its description from others. */
@@ -86,7 +92,7 @@ const COUNTED = {
   banResets: { prefix: 'ban-resets.', label: 'resets: ' },
 } as const;
 
-/** Prepares a plan. If it follows a calendar, it is created anew whenever a period has ended. */
+/** Prepares a plan. If it follows a calendar, it gets new rates whenever a period has ended. */
 export function compilePlan(
   config: LimitConfig,
   numbers: PlanNumbers,
@@ -104,16 +110,30 @@ export function compilePlan(
   const byFirstDay: DatedPlan[] = [];
   return (firstDay = calendar.firstDay, now = clock.now()) => {
     const last = byFirstDay[firstDay];
-    if (last !== undefined && now >= last.start && now < last.end) return last.plan;
+    if (last !== undefined && contains(last.day, now)) return last.plan;
 
     const ownCalendar = { ...calendar, firstDay };
     const periods = [usageUnit, ...units].map((unit) => periodAt(now, unit, ownCalendar));
-    const plan = planOf(config, numbers, origin, periods);
     const start = Math.max(...periods.map((period) => period.start));
     const end = Math.min(...periods.map((period) => period.end));
-    byFirstDay[firstDay] = { start, end, plan };
+    const keepsRates = last !== undefined && contains(last.ofRates, now);
+    let plan = keepsRates ? last.plan : planOf(config, numbers, origin, periods);
+    if (usageUnit === 'mo') {
+      plan = { ...plan, terms: termsOf(config, plan, dateAt(now, calendar.timeZone)) };
+    }
+    byFirstDay[firstDay] = { plan, day: periodAt(now, 'd', calendar), ofRates: { start, end } };
     return plan;
   };
+}
+
+function termsOf(config: LimitConfig, { origin, numbers, rates }: Plan, day: string): UsageTerms {
+  const monthly = rates && (numbers.rates ?? config.rates).find((rate) => rate.calendar === 'mo');
+  return { limit: config.name, day, plan: billedName(origin), quota: monthly?.count };
+}
+
+function billedName(origin: PlanOrigin): string {
+  if (origin.kind === 'plan') return origin.name;
+  return origin.kind === 'limit' ? '(default)' : '(override)';
 }
 
 /** Creates a plan for the period of its usage, and one period for each rate with a calendar. */
@@ -136,6 +156,7 @@ function planOf(
       preflightShares: [],
       policyField: '',
       total,
+      terms: undefined,
       priority,
     };
   }
@@ -162,6 +183,7 @@ function planOf(
     preflightShares,
     policyField,
     total,
+    terms: undefined,
     priority,
   };
 }

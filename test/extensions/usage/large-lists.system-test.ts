@@ -84,10 +84,10 @@ it('more keys than memory holds are listed once, while their sets grow', async (
   const seen = new Set<string>();
   let units = 0;
   for await (const page of tables.read([[former, running]], 'key')) {
-    for (const { key, usage } of page) {
+    for (const { key, parts } of page) {
       assert.ok(!seen.has(key), key);
       seen.add(key);
-      if (Number(key.slice('key-'.length)) < 1_000_000) units += usage[0]?.units ?? 0;
+      if (Number(key.slice('key-'.length)) < 1_000_000) units += parts[0]?.units ?? 0;
     }
   }
   assert.equal(units, 130_000 + 110_000);

@@ -17,7 +17,7 @@ import { randomSeeds } from '../../support/inputs/random-runs.ts';
 import { startRedis } from '../../support/servers/redis.ts';
 import { RedisData } from '../../support/simulator/redis-data.ts';
 import { errorLogOf } from '../../support/stand-ins/error-log.ts';
-import { readUsage } from '../../support/stand-ins/stored-usage.ts';
+import { readUsage, rowsOf } from '../../support/stand-ins/stored-usage.ts';
 import { runnerOf, watermarksOn } from '../../support/stand-ins/watermarked-redis.ts';
 
 const TOTAL = 'monthly:1699000000-1701600000';
@@ -183,9 +183,9 @@ test('no key is missing if some are used while all are read', async () => {
     calls++;
     if (calls === 2) {
       const keys = redisKeys('team');
-      const scriptKeys = [keys.usage(TOTAL), keys.usagePeriods, keys.usageLosses, 'e', 'm'];
+      const scriptKeys = [keys.usage(TOTAL), keys.usagePeriods, keys.usageLosses, ...'emat'];
       const entry = ['key-0', '', 9_000, 0, 0];
-      data.run(loadScript('usage_add'), scriptKeys, [TOTAL, 0, 60_000, 'b', 0, 1, ...entry]);
+      data.run(loadScript('usage_add'), scriptKeys, [TOTAL, 0, 60_000, 'b', 0, 1, 0, ...entry]);
     }
     return undefined;
   });
@@ -400,6 +400,6 @@ test('a list has the first estimate of a period, even if it arrives during the r
   await pass(2);
 
   const rows: KeyUsage[] = [];
-  for await (const page of pages) rows.push(...page.flatMap((total) => total.usage));
+  for await (const page of pages) rows.push(...page.flatMap(rowsOf));
   assert.deepEqual(addUp(rows), addUp([used('acme', 7), used('beta', 0, '', 55)]));
 });

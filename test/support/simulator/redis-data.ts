@@ -2,6 +2,7 @@
  * The data of one Redis node, in memory, with the commands that Sluice's scripts use. Runs the
  * shipped scripts, compiled to JavaScript. Time passes only with the clock of the caller.
  */
+import assert from 'node:assert/strict';
 import type { LuaScript } from '../../../src/redis/lua-script.ts';
 import type { CompiledScript } from './compile-lua.ts';
 import { compileLua } from './compile-lua.ts';
@@ -31,7 +32,7 @@ const MAX_ARGUMENTS: Readonly<Record<string, number>> = {
   SET: 4,
   DEL: 1,
   PEXPIRE: 2,
-  ZADD: 3,
+  ZADD: 4,
   ZREM: 2,
   ZRANGE: 4,
 };
@@ -246,11 +247,16 @@ export class RedisData {
       this.#write(key, set, expiresAt, () => set.set(member, before));
       return before !== undefined;
     };
+    const increase = (option: string, amount: number, member: string): string => {
+      assert.equal(option, 'INCR', 'the simulated ZADD has only this option');
+      change(member, (set.scoreOf(member) ?? 0) + amount);
+      return String(set.scoreOf(member));
+    };
     const withScore = ([member, score]: Scored): string[] => [member, String(score)];
 
     switch (name) {
       case 'ZADD':
-        return change(b, Number(a)) ? 0 : 1;
+        return c === '' ? Number(!change(b, Number(a))) : increase(a, Number(b), c);
       case 'ZCARD':
         return set.ranked.length;
       case 'ZSCORE':

@@ -3,6 +3,7 @@ import { silentLogger } from '../../../src/base/logger.ts';
 import { silentTelemetry } from '../../../src/base/vocabulary/telemetry.ts';
 import type { KeyUsage } from '../../../src/base/vocabulary/usage.ts';
 import { RedisUsage } from '../../../src/extensions/usage/redis-usage.ts';
+import type { KeyTotal } from '../../../src/extensions/usage/usage-counts.ts';
 import type { UsageOptions } from '../../../src/extensions/usage/usage-losses.ts';
 import type { UsageGrouping } from '../../../src/extensions/usage/usage-tables.ts';
 import { errorLogOf } from './error-log.ts';
@@ -40,6 +41,11 @@ export async function storeUsage(
   await usage.stop();
 }
 
+/** Returns the parts of a total, each with its name in the place of a model. */
+export function rowsOf({ key, parts }: KeyTotal): KeyUsage[] {
+  return parts.map(({ name, ...counts }) => ({ key, model: name, ...counts }));
+}
+
 /** Returns all usage in the named period. */
 export async function readUsage(
   { tables }: RedisUsage,
@@ -48,7 +54,7 @@ export async function readUsage(
 ): Promise<KeyUsage[]> {
   const rows: KeyUsage[] = [];
   for await (const page of tables.read([[name]], grouping)) {
-    rows.push(...page.flatMap(({ usage }) => usage));
+    rows.push(...page.flatMap(rowsOf));
   }
   return rows;
 }
