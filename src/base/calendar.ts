@@ -84,7 +84,7 @@ export function startOfDate(date: number, timeZone: string): number {
 }
 
 /** The Unix time at which clocks in UTC show the local date and time. Without milliseconds. */
-function wallClock(now: number, timeZone: string): number {
+export function wallClock(now: number, timeZone: string): number {
   // The Swedish format is that of ISO 8601.
   const format =
     formats.get(timeZone) ??

@@ -9,7 +9,7 @@ import type { Stopped } from '../deciding/request-decision.ts';
 import { stopped } from '../deciding/request-decision.ts';
 import { htmlPage } from './error-page.ts';
 import { PROBLEMS, retrySeconds } from './rate-limit-headers.ts';
-import { formatWait, RATE_LIMIT_EXCEEDED, roundWait } from './throttled-response.ts';
+import { formatWait, RATE_LIMIT_EXCEEDED, retryAdvice, roundWait } from './throttled-response.ts';
 
 /** In practice, few combinations of policies deny together. */
 const MAX_POLICY_COMBINATIONS = 128;
@@ -21,8 +21,16 @@ const MAX_WAITS = 512;
  *
  * @param policies names as in RateLimit-Policy, at least one
  * @param retryAfter the seconds until a retry can succeed
+ * @param date when a calendar quota returns, which the text then names instead of the wait
  */
-type RetryResponse = (policies: readonly string[], retryAfter: number) => ProblemResponse;
+type RetryResponse = (
+  policies: readonly string[],
+  retryAfter: number,
+  date?: string,
+) => ProblemResponse;
+
+/** Responses by their date, or else by their rounded wait in seconds. */
+type CachedResponses = BoundedCache<string | number, ProblemResponse>;
 
 /** Returns the 429 for an exceeded limit. */
 export const quotaExceeded = retryResponse(RATE_LIMIT_EXCEEDED);
@@ -44,11 +52,9 @@ export const keyBanned = retryResponse('This client is banned for exceeding a ra
  */
 function retryResponse(cause: string, heading = cause): RetryResponse {
   // By policies and wait. A flood needs few responses, again and again.
-  const cache = new BoundedCache<string, BoundedCache<number, ProblemResponse>>(
-    MAX_POLICY_COMBINATIONS,
-  );
+  const cache = new BoundedCache<string, CachedResponses>(MAX_POLICY_COMBINATIONS);
 
-  function responsesOf(policies: readonly string[]): BoundedCache<number, ProblemResponse> {
+  function responsesOf(policies: readonly string[]): CachedResponses {
     // Most denials have a single policy, whose name saves the call of `join`.
     const [first] = policies;
     const key = first !== undefined && policies.length === 1 ? first : policies.join('\n');
@@ -60,19 +66,19 @@ function retryResponse(cause: string, heading = cause): RetryResponse {
     return responses;
   }
 
-  return (policies, retryAfter) => {
+  return (policies, retryAfter, date) => {
     const wait = roundWait(retryAfter);
     const responses = responsesOf(policies);
-    const cached = responses.get(wait);
+    const cached = responses.get(date ?? wait);
     if (cached !== undefined) return cached;
 
-    const advice = `Retry in ${formatWait(wait)}.`;
+    const advice = retryAdvice(wait, date);
     const members = { 'violated-policies': policies };
     const response = {
       ...problem(429, PROBLEMS.quotaExceeded, `${cause}. ${advice}`, members),
       page: () => htmlPage(heading, advice),
     };
-    responses.set(wait, response);
+    responses.set(date ?? wait, response);
     return response;
   };
 }
@@ -81,16 +87,16 @@ function retryResponse(cause: string, heading = cause): RetryResponse {
  * Creates the 429 for an exceeded budget.
  *
  * @param policies names as in RateLimit-Policy, at least one
- * @param retryAfter the seconds until a retry can succeed
+ * @param advice the sentence that says when to retry
  * @param budget the quota and its rest, in millionths of a dollar
  */
 export function budgetExceeded(
   policies: readonly string[],
-  retryAfter: number,
+  advice: string,
   budget: { readonly quota: number; readonly remaining: number },
 ): ProblemResponse {
   const rest = `${formatMoney(budget.remaining)} of ${formatMoney(budget.quota)} left`;
-  const detail = `Budget exceeded: ${rest}. Retry in ${formatWait(retryAfter)}.`;
+  const detail = `Budget exceeded: ${rest}. ${advice}`;
   const members = { 'violated-policies': policies };
   return problem(429, PROBLEMS.quotaExceeded, detail, members, 'Budget exceeded');
 }

@@ -8,7 +8,7 @@ export const RATE_LIMIT_EXCEEDED = 'Rate limit exceeded';
 
 /** Waits up to these lengths are written in seconds and in minutes. */
 const MAX_WAIT_IN_SECONDS = 120;
-const MAX_WAIT_IN_MINUTES = 120;
+export const MAX_WAIT_IN_MINUTES = 120;
 
 /** Rounds seconds up to the unit in which `formatWait` writes them, and returns seconds. */
 export function roundWait(seconds: number): number {
@@ -28,6 +28,15 @@ export function formatWait(seconds: number): string {
   return `${Math.ceil(seconds / 3_600)} hours`;
 }
 
+/**
+ * Returns the sentence that says when to retry.
+ *
+ * @param date when a calendar quota returns, from `quota-date.ts`. It replaces the seconds
+ */
+export function retryAdvice(seconds: number, date: string | undefined): string {
+  return date === undefined ? `Retry in ${formatWait(seconds)}.` : `Retry on ${date}.`;
+}
+
 /** The 429 response as configured by the `response` setting of a limit. */
 export interface ThrottledResponse {
   /** The status that replaces 429, if any. {@link withStatusOf} applies it. */
@@ -35,7 +44,7 @@ export interface ThrottledResponse {
   /** Additional headers, as a flat list of names and values. */
   readonly headers: readonly string[];
   /** Creates the response for a wait in seconds. Without it, the default body is sent. */
-  readonly problem: ((retryAfter: number) => ProblemResponse) | undefined;
+  readonly problem: ((retryAfter: number, date?: string) => ProblemResponse) | undefined;
 }
 
 /** Placeholder in the configured body. Replaced by the seconds until a retry can succeed. */
@@ -54,9 +63,9 @@ export function throttledResponse(config: ResponseConfig | undefined): Throttled
   return {
     status,
     headers,
-    problem: (retryAfter) => ({
+    problem: (retryAfter, date) => ({
       status: 429,
-      detail: `${RATE_LIMIT_EXCEEDED}. Retry in ${formatWait(retryAfter)}.`,
+      detail: `${RATE_LIMIT_EXCEEDED}. ${retryAdvice(retryAfter, date)}`,
       contentType,
       body: pieces.join(String(retryAfter)),
     }),

@@ -124,7 +124,10 @@ it('a model without a price is refused, and a budget that is used up is named', 
   await leaves(app, '0.000000');
   const denied = await chat(app);
   assert.equal(denied.status, 429);
-  assert.match(JSON.stringify(denied.json()), /"message":"Budget exceeded: \$0 of \$0\.003 left/);
+  assert.match(
+    JSON.stringify(denied.json()),
+    /"message":"Budget exceeded: \$0 of \$0\.003 left\. Retry on [\d-]{10} at 00:00 UTC\. Limit/,
+  );
 });
 
 it('the admin API accepts only overrides in money that the algorithm can hold', async () => {

@@ -1,0 +1,74 @@
+/** Finds the date on which a spent calendar quota returns, for the text of a 429. */
+import { BoundedCache } from '../../base/bounded-cache.ts';
+import { wallClock } from '../../base/calendar.ts';
+import type { Clock } from '../../base/clock.ts';
+import type { AppliedLimit } from '../deciding/applied-limit.ts';
+import { MAX_WAIT_IN_MINUTES } from './throttled-response.ts';
+
+const MINUTE_MS = 60_000;
+/** The clocks of a store and an instance differ by less, and the ends of two periods by more. */
+const MAX_SKEW_MS = 10 * MINUTE_MS;
+/** The clients of a time zone wait for the end of a day, of a week, or of one of 31 months. */
+const MAX_DATES = 128;
+
+/** The formatted dates by time zone and Unix minute, because formatting takes microseconds. */
+const datesByZone = new Map<string, BoundedCache<number, string>>();
+
+/**
+ * Returns when a denied client can retry, such as `2026-11-01 at 00:00 UTC+01:00`, in the time zone
+ * of the quota. Returns undefined if the client waits for something other than a calendar quota, or
+ * so briefly that the minutes are more useful.
+ *
+ * @param waitMs the longest wait of the limits, which is also in `Retry-After`
+ */
+export function quotaDateOf(
+  limits: readonly AppliedLimit[],
+  waitMs: number,
+  clock: Clock,
+): string | undefined {
+  if (waitMs <= MAX_WAIT_IN_MINUTES * MINUTE_MS) return undefined;
+
+  for (const { demand, rates, isBanned, isPaused } of limits) {
+    if (isBanned || isPaused || demand.limit.shadow) continue;
+
+    for (const { policy, retryAfterMs } of rates) {
+      if (policy.algorithm !== 'calendar-window' || retryAfterMs !== waitMs) continue;
+
+      // After a change of the calendar, a counter keeps the end of the period that it has begun.
+      const retryAt = clock.now() + waitMs;
+      const end = Math.abs(retryAt - policy.end) < MAX_SKEW_MS ? policy.end : retryAt;
+      return cachedDate(Math.round(end / MINUTE_MS), demand.limit.timeZone);
+    }
+  }
+  return undefined;
+}
+
+function cachedDate(unixMinute: number, timeZone: string): string {
+  let dates = datesByZone.get(timeZone);
+  if (dates === undefined) {
+    dates = new BoundedCache(MAX_DATES);
+    datesByZone.set(timeZone, dates);
+  }
+
+  const cached = dates.get(unixMinute);
+  if (cached !== undefined) return cached;
+
+  const date = formatDate(unixMinute * MINUTE_MS, timeZone);
+  dates.set(unixMinute, date);
+  return date;
+}
+
+/** The offset needs no knowledge of the zone, and is certain even while the clocks change. */
+function formatDate(time: number, timeZone: string): string {
+  const local = wallClock(time, timeZone);
+  const offsetMs = local - time;
+  const sign = offsetMs > 0 ? '+' : '-';
+  const offset = offsetMs === 0 ? '' : sign + timeOfDay(Math.abs(offsetMs));
+  const [date] = new Date(local).toISOString().split('T');
+  return `${date} at ${timeOfDay(local)} UTC${offset}`;
+}
+
+/** Formats the hours and minutes of a time in UTC, such as `05:30`. */
+function timeOfDay(time: number): string {
+  return new Date(time).toISOString().slice('YYYY-MM-DDT'.length, 'YYYY-MM-DDThh:mm'.length);
+}
