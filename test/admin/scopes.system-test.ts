@@ -32,6 +32,14 @@ const CONFIG = {
   },
 };
 
+/** All operations of the scope `quotas`. They are listed, so that no new route joins unnoticed. */
+const QUOTA_OPERATIONS = [
+  'DELETE /v1/limits/api/keys/ip%3D192.0.2.7',
+  'PUT /v1/limits/api/overrides/ip%3D192.0.2.7',
+  'DELETE /v1/limits/api/overrides/ip%3D192.0.2.7',
+  'POST /v1/limits/api/usage/adjustments',
+];
+
 /** The scopes that are enough for an operation, in addition to `all`. */
 function scopesFor(method: string, path: string): readonly AdminScope[] {
   if (['/healthz', '/readyz', '/metrics'].includes(path)) return ADMIN_SCOPES;
@@ -42,6 +50,7 @@ function scopesFor(method: string, path: string): readonly AdminScope[] {
   if (['GET', 'HEAD'].includes(method) || isQuery) scopes.push('read');
   if (path.startsWith('/v1/customers') || path.startsWith('/v1/teams')) scopes.push('customers');
   if (path.startsWith('/v1/blocked') || path.endsWith('/ban')) scopes.push('block');
+  if (QUOTA_OPERATIONS.includes(`${method} ${path}`)) scopes.push('quotas');
   return scopes;
 }
 

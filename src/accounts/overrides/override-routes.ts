@@ -35,7 +35,7 @@ export function overrideRoutes(app: AdminApp, deps: AccountsDeps): void {
 
   app.put(
     URL,
-    changeOptions('set override', `Create or replace ${SUBJECT}`, ['all'], Changed, {
+    changeOptions('set override', `Create or replace ${SUBJECT}`, ['quotas'], Changed, {
       params,
       body: Override,
       response: boundedResponsesOf(Changed),
@@ -50,7 +50,7 @@ export function overrideRoutes(app: AdminApp, deps: AccountsDeps): void {
 
   app.delete(
     URL,
-    changeOptions('delete override', `Remove ${SUBJECT}`, ['all'], Changed, { params }),
+    changeOptions('delete override', `Remove ${SUBJECT}`, ['quotas'], Changed, { params }),
     (request) => removeRecord(request, () => storedIdOf(request.params, deps), deps),
   );
 }

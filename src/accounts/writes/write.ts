@@ -11,7 +11,7 @@
  * | 4. precondition | `If-Match` and `If-None-Match` hold, for a single record | 412, 400 |
  * | 5. state | the mode accepts the current state of the record | 404, 409, 400 |
  * | 6. room | the records stay within their bound (`record-room.ts`) | 507 |
- * | 7. scope | no key leaves a blocked team without the scope `block` (`blocked-teams.ts`) | 403 |
+ * | 7. scope | the token covers the effect (`blocked-teams.ts`, `override-scope.ts`) | 403 |
  * | 8. lateness | the request undoes no newer revocation (`late-requests.ts`) | 307 |
  * | 9. store | the caller still waits, unless the change is a revocation | 503 |
  * | 10. log | each change is logged, and the data file is saved | a warning |
@@ -36,6 +36,7 @@ import { ProblemError } from '../../http/problems/problem-error.ts';
 import type { Operator } from '../account-state.ts';
 import type { AccountsDeps } from '../accounts-deps.ts';
 import { operatorOf } from '../accounts-deps.ts';
+import { isRestrictedOverride, requireScopeForOverride } from '../overrides/override-scope.ts';
 import { needOfBlockedTeams, requireScopeToLeaveTeam } from './blocked-teams.ts';
 import type { Change, WritePlan, Written } from './change.ts';
 import { CHANGES_PER_ITERATION } from './change.ts';
@@ -73,12 +74,16 @@ export async function write<Plan extends WritePlan>(
 
   const guarded = (change: Change<RecordValue>): Change<RecordValue> => ({
     ...change,
-    isUnconditional: change.isUnconditional === true && !isConditional,
+    isUnconditional:
+      change.isUnconditional === true &&
+      !isConditional &&
+      !isRestrictedOverride(change.id, operator),
     compute(current) {
       if (isConditional) checkPreconditions(request.headers, change.id, records);
       const after = change.compute(current);
       if (rules.room === 'single') recordRoom.checkChange(change.id, after);
       requireScopeToLeaveTeam(change.id, after, operator, deps);
+      requireScopeForOverride(change.id, current, after, operator, deps);
       return after;
     },
   });
@@ -125,6 +130,8 @@ function needOf(
 ): Need {
   let need: Need = 'ifRefused';
   for (const change of changes) {
+    if (isRestrictedOverride(change.id, operator)) return 'always';
+
     const before = records.read(change.id);
     const after = change.compute(before);
     const needOfTeam = needOfBlockedTeams(change, after, operator, records);

@@ -18,8 +18,10 @@ import type { LimitExplanation as ExplainedLimit } from '../../limiter/deciding/
 import type { AdminDeps } from '../admin-deps.ts';
 import type { AdminApp } from '../admin-server.ts';
 import { refuseRecordedKey } from '../bare-values.ts';
+import { hasScope, requireScope } from '../guard.ts';
 import { problems } from '../openapi-problems.ts';
 import { orUnavailable } from '../problems.ts';
+import { whyKeyNeedsAll } from '../quota-scope.ts';
 import type { LimitSummary } from '../schemas.ts';
 import {
   BannedMs,
@@ -35,6 +37,8 @@ import {
 
 /** An error response repeats at most this many characters of an unknown name. */
 const MAX_QUOTED_NAME_LENGTH = 100;
+
+const BAN_STAYS = 'the ban stays, because ending it needs the scope "block"';
 
 /** Adds `GET /v1/limits`. */
 export function limitRoutes(app: AdminApp, deps: AdminDeps): void {
@@ -204,11 +208,14 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
   app.delete(
     '/v1/limits/:limit/keys/:key',
     {
-      config: { access: 'page', scopes: ['all'] },
+      config: { access: 'page', scopes: ['quotas'] },
       schema: {
         tags: ['limits'],
         operationId: 'resetKey',
         summary: 'Reset the counters of a key',
+        description:
+          'Also ends the ban of the key, if the token has the scope `block`. A key that is ' +
+          'denied, or that clients share, needs the scope `all`.',
         params: Params,
         querystring: KeyQuery,
         response: {
@@ -217,21 +224,36 @@ export function keyRoutes(app: AdminApp, deps: AdminDeps): void {
               limit: LimitName,
               key: Type.String(),
               existed: Type.Boolean({ description: 'Whether there was a counter.' }),
+              bannedMs: Type.Optional(BannedMs),
+              warning: Type.Optional(Type.String({ description: 'Says why a ban stays.' })),
             },
-            { description: 'The key has its full quota again, and is not banned.' },
+            { description: 'The key has its full quota again. With `bannedMs`, its ban stays.' },
           ),
           ...problems(400, 401, 404, 409, 503),
         },
       },
     },
-    async ({ params: { limit, key }, query, by }) => {
+    async (request) => {
+      const { params, query, by } = request;
+      const { limit, key } = params;
       const options = { exact: query.exact === 'true' };
       if (!options.exact) await refuseUnclearKey(limit, key, 'quota', deps);
-      const existed = await orUnavailable(deps.keys().reset(limit, key, options));
+      if (!hasScope(request, ['all'])) {
+        // A reset lifts no denial, so it passes even if the latest records are unavailable.
+        await deps.records.catchUp();
+        const reason = whyKeyNeedsAll(limit, key, deps, options);
+        if (reason !== undefined) requireScope(request, ['all'], deps.logger, reason);
+      }
+
+      const keepsBan = !hasScope(request, ['block']);
+      const existed = await orUnavailable(deps.keys().reset(limit, key, { ...options, keepsBan }));
       if (existed === undefined) throw new ProblemError(unknownLimit(limit, deps));
       // Without the key, which may be a credential.
       deps.logger.info({ by, limit, existed }, 'key reset');
-      return { limit, key, existed };
+      if (!keepsBan) return { limit, key, existed };
+
+      const bannedMs = await orUnavailable(deps.keys().remainingBanMs(limit, key, options));
+      return { limit, key, existed, ...(bannedMs > 0 && { bannedMs, warning: BAN_STAYS }) };
     },
   );
 }

@@ -4,8 +4,9 @@
  * - `read`: see everything, and change nothing.
  * - `customers`: see and change the records of customers.
  * - `block`: see blocks, and block and unblock single clients and small networks.
+ * - `quotas`: reset, override and adjust the quotas of single clients.
  */
-export const ADMIN_SCOPES = ['read', 'customers', 'block', 'all'] as const;
+export const ADMIN_SCOPES = ['read', 'customers', 'block', 'quotas', 'all'] as const;
 
 export type AdminScope = (typeof ADMIN_SCOPES)[number];
 

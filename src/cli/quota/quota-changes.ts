@@ -86,7 +86,9 @@ async function reset(
   const title = limitTitle(limit);
   const key = encodeURIComponent(quota.key);
   const path = `/v1/limits/${encodeURIComponent(limit.name)}/keys/${key}?exact=true`;
-  const { existed } = (await callAdmin(admin, path, { method: 'DELETE' })) as { existed: boolean };
+  const response = await callAdmin(admin, path, { method: 'DELETE' });
+  const { existed, bannedMs } = response as { existed: boolean; bannedMs?: number };
+  printWarning(response);
   if (!existed && !isInFallback) {
     // An instance without traffic does not notice that other instances are in a fallback.
     const outcome =
@@ -98,7 +100,8 @@ async function reset(
   }
 
   const group = quota.sharedBy === undefined ? '' : ` and the rest of its ${quota.sharedBy}`;
-  const ban = quota.bannedMs === undefined ? '' : ', and ended its ban';
+  const endedBan = quota.bannedMs === undefined ? '' : ', and ended its ban';
+  const ban = bannedMs === undefined ? endedBan : ', but its ban stays';
   const note = existed ? '' : ` (Redis had no counter, but ${FALLBACK_UNITS})`;
   await print(`${title}: reset the quota of ${client}${group}${ban}${note}\n`);
 }

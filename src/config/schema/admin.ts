@@ -38,7 +38,7 @@ export const adminSettings = section(
       'Additional bearer tokens for the admin API, by name. Sluice logs each change with the ' +
         'name of the token that made it. A token written as a plain string has full access. ' +
         '`{ token: …, may: [read] }` restricts a token to the listed scopes: `read`, ' +
-        '`customers`, `block` or `all`.',
+        '`customers`, `block`, `quotas` or `all`.',
     ),
   },
 );

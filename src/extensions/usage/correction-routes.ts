@@ -5,8 +5,11 @@ import { Type } from 'typebox';
 import { closed } from '../../accounts/route-options.ts';
 import { requireLatestRecords, requireRecords } from '../../accounts/writes/latest-records.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
+import type { ScopedRequest } from '../../admin/guard.ts';
+import { hasScope, requireScope } from '../../admin/guard.ts';
 import { problems } from '../../admin/openapi-problems.ts';
 import { orUnavailable } from '../../admin/problems.ts';
+import { whyKeyNeedsAll } from '../../admin/quota-scope.ts';
 import { unknownLimit } from '../../admin/routes/limit-routes.ts';
 import { LimitName } from '../../admin/schemas.ts';
 import type { LimitConfig } from '../../config/config.ts';
@@ -46,7 +49,7 @@ export function adjustmentRoute(app: AdminApp, deps: UsageRoutesDeps): void {
   app.post(
     '/v1/limits/:limit/usage/adjustments',
     {
-      config: { scopes: ['all'] },
+      config: { scopes: ['quotas'] },
       bodyLimit: ADJUSTMENTS_BYTES,
       schema: {
         tags: ['limits'],
@@ -61,13 +64,15 @@ export function adjustmentRoute(app: AdminApp, deps: UsageRoutesDeps): void {
         response: { 200: AdjustmentsResult, ...problems(400, 401, 404, 409, 413, 415, 503) },
       },
     },
-    async ({ params, body, by }) => {
+    async (request) => {
+      const { params, body, by } = request;
       // With an outdated team or billing day, a repeat could reach another row, and count again.
       await requireLatestRecords(deps.records);
 
       const limit = limitWithUsage(params.limit, deps);
       const batch = new AdjustmentBatch(limit, deps);
       const checked = await orUnavailable(batch.check(body.adjustments), 'nothing was adjusted');
+      requireScopeForKeys(request, limit, checked, deps);
       if (body.dryRun) return { ...checked, ...notesOn(limit) };
 
       const count = body.adjustments.length;
@@ -92,6 +97,22 @@ function limitWithUsage(name: string, deps: UsageRoutesDeps): LimitConfig {
     detail: 'the usage of this limit is not counted',
     hint: 'the limit needs Redis and a rate that follows the calendar, such as 1000/1mo',
   });
+}
+
+/** @throws ProblemError 403 if a key needs the scope `all`, and the token lacks it */
+function requireScopeForKeys(
+  request: ScopedRequest,
+  { name }: LimitConfig,
+  { adjustments }: BatchResult,
+  deps: UsageRoutesDeps,
+): void {
+  if (hasScope(request, ['all'])) return;
+
+  // The keys are those of the usage list, so they contain no credential.
+  for (const { key } of adjustments) {
+    const reason = whyKeyNeedsAll(name, key, deps);
+    if (reason !== undefined) requireScope(request, ['all'], deps.logger, `${reason} (${key})`);
+  }
 }
 
 /** @param count the number of adjustments in the request */
