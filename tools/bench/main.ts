@@ -44,6 +44,9 @@ program
   .command('transports', 'UDP and TCP between peers, with packet loss', {
     executableFile: 'transports.ts',
   })
+  .command('usage', 'the memory and the time that usage takes in Redis', {
+    executableFile: 'usage.ts',
+  })
   .command('publish', 'put the results of runs into the documentation', {
     executableFile: 'publish.ts',
   })
