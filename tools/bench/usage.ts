@@ -1,5 +1,5 @@
 /**
- * Measures what usage costs Redis, with the shipped code and a real server, and prints the tables
+ * Measures what usage costs Redis, with the shipped code and a real server, and prints the table
  * of tools/bench/more-results.md. Run: `npm run bench -- usage`.
  */
 
@@ -99,10 +99,14 @@ async function measure(activity: Activity, hasBreakdown: boolean) {
   return { bytes, callTimes: callTimes.sort((a, b) => a - b) };
 }
 
+function printRow(cells: readonly string[]): void {
+  process.stdout.write(`| ${cells.join(' | ')} |\n`);
+}
+
 new Command('npm run bench -- usage').description('Measures what usage costs Redis.').parse();
 
-console.log('| activity | totals | breakdowns | one call: median | one call: p99 |');
-console.log('| --- | ---: | ---: | ---: | ---: |');
+printRow(['activity', 'totals', 'breakdowns', 'one call: median', 'one call: p99']);
+printRow(['---', '---:', '---:', '---:', '---:']);
 for (const activity of ACTIVITIES) {
   const totals = await measure(activity, false);
   const { bytes, callTimes } = await measure(activity, true);
@@ -110,5 +114,5 @@ for (const activity of ACTIVITIES) {
   const times = [0.5, 0.99].map(
     (share) => `${callTimes[Math.floor(callTimes.length * share)]?.toFixed(2)} ms`,
   );
-  console.log(`| ${[activity.name, ...memory, ...times].join(' | ')} |`);
+  printRow([activity.name, ...memory, ...times]);
 }

@@ -263,6 +263,7 @@ describe('the usage of a team', () => {
     const { app } = shop;
     using reader = startReader(app);
     for (const { title } of readSections(GUIDE)) if (/^\d\. /.test(title)) await reader.type(title);
+    await reader.type('Explain a bill');
 
     const quota = await call(app, 'ghi', '/usage');
     assert.match(quota.text(), /"remaining":879999,/);
@@ -281,6 +282,22 @@ describe('the usage of a team', () => {
     assert.deepEqual(await usageOf(nextMonth, 'monthly'), []);
     assert.equal((await usageOf(nextMonth, 'monthly', '?period=last'))[0]?.units, 120_002);
   });
+});
+
+it('a team that reaches 80% of its quota causes one email', async () => {
+  requireServer('jq');
+  await using shop = await startShop(readFinalFile(GUIDE).replace('rate: 1000/1mo', 'rate: 5/1mo'));
+  const { app } = shop;
+  await register(app, 'abc', FREE);
+  await statusesOf(app, 'abc', 'abc', 'abc', 'abc');
+  await eventually('the line is logged', () => app.stdout().includes('quota threshold'));
+
+  const section = readSections(GUIDE).find(({ title }) => title.startsWith('Send an email'));
+  const recipe = String(section?.blocks[0]?.text);
+  using shell = startShell();
+  await shell.run(`mail() { cat; }; cat > all.log <<'END'\n${app.stdout()}\nEND`);
+  const emails = await shell.run(recipe.replace(/^tail [^|]+/, 'cat all.log '));
+  assert.equal(emails.trim(), 'acme has used 80% of the quota monthly');
 });
 
 it('the monthly quota resets on the day of its calendar, also when clocks change', async () => {
