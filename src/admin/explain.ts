@@ -41,7 +41,8 @@ export async function verifyAndExplain(
   explained: ExplainedRequest,
 ): Promise<Explanation> {
   const { request, route } = routeRequest(router, explained);
-  return explanationOf(explained, request, route, await route?.limits.identify(request));
+  const caller = await route?.limits.identify(request, 'explain');
+  return explanationOf(explained, request, route, caller);
 }
 
 /** @throws SluiceError SLUICE_USAGE if the gateway would respond with 400 */
@@ -93,7 +94,7 @@ function explanationOf(
 
 /** Identifies the caller without waiting. A token that is not known to be valid proves nothing. */
 function callerOf(request: NormalizedRequest, route: Route): Caller {
-  const caller = route.limits.identify(request);
+  const caller = route.limits.identify(request, 'explain');
   if (!(caller instanceof Promise)) return caller;
   return route.requireCustomer ? refusedCaller({ kind: 'unknown-customer' }) : ANONYMOUS;
 }

@@ -1,4 +1,5 @@
 /** Describes a customer for the application, and finds the customer that a call's keys name. */
+import type { UseObserver } from '../base/vocabulary/observers.ts';
 import type { Config } from '../config/config.ts';
 import type { Callers } from '../customers/callers.ts';
 import { idInUse } from '../customers/key-ids.ts';
@@ -23,12 +24,13 @@ export type CustomerFinder = (keys: KeyTexts) => CustomerFields | undefined;
 
 /**
  * Prepares the search for the keys of the limits. A revoked key names no customer, because an
- * application may take these fields as proof that the key is valid.
+ * application may take these fields as proof that the key is valid. Its use is still noted.
  */
 export function customerFinder(
   { limits }: Config,
   records: Records,
   callers: Callers | undefined,
+  uses: UseObserver | undefined,
 ): CustomerFinder {
   const clientsByLimit = new Map(
     Array.from(limits, ([name, { key }]) => [name, remembered((text) => clientsInText(text, key))]),
@@ -41,7 +43,10 @@ export function customerFinder(
       for (const client of clientsByLimit.get(limit)?.(key) ?? []) {
         const customerId = typeof client === 'string' ? client : idInUse(client.ids, records);
         const customer = records.ofClient('customer', customerId);
-        if (customer === undefined || callers?.isRevoked(client)) continue;
+        if (customer === undefined) continue;
+
+        uses?.noteUse(customerId);
+        if (callers?.isRevoked(client)) continue;
         return customerFields(customerId, records.teams.withInheritedPlan(customer));
       }
     }

@@ -36,9 +36,11 @@ function deliverAll(): void {
   }
 }
 
-/** A program that counts no usage, or has never reached Redis, as in its tests, is not delayed. */
+/** A program that has nothing to store, or has never reached Redis, as in tests, is not delayed. */
 async function deliver(limiter: InstanceLimiter, settings: LibraryConfig): Promise<boolean> {
-  if (limiter.usage?.knownCompleteness.countedSince === undefined) return true;
+  const countsUsage = limiter.usage?.knownCompleteness.countedSince !== undefined;
+  const hasUses = limiter.lastUses?.hasUnsent && limiter.sharing.redis?.heartbeat.hasHadReply;
+  if (!countsUsage && !hasUses) return true;
 
   const deadline = systemClock.monotonic() + settings.config.shutdownTimeoutMs;
   return deliverBeforeEnd(limiter, deadline, { clock: systemClock, logger: settings.logger });

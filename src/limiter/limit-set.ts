@@ -35,8 +35,12 @@ export interface LimitSet {
    * route, which creates its own alternatives only when a limit denies.
    */
   readonly alternatives?: Alternatives | undefined;
-  /** Finds out who sends a request. Returns a promise only to verify a JWT. Never fails. */
-  identify(request: LimitedRequest): Caller | Promise<Caller>;
+  /**
+   * Finds out who sends a request. Returns a promise only to verify a JWT. Never fails.
+   *
+   * @param purpose with `explain`, the request does not count as a use of its customer
+   */
+  identify(request: LimitedRequest, purpose?: 'explain'): Caller | Promise<Caller>;
   /**
    * Checks and charges one request. Returns a promise only if it needs I/O or waits. Never throws
    * or rejects. Only a call with `alternatives` can reroute the request.

@@ -6,6 +6,7 @@ import type { Clock } from '../base/clock.ts';
 import { yieldingPages } from '../base/pages.ts';
 import { keyOfCounter, limitOfCounter } from '../base/vocabulary/counter-name.ts';
 import { teamKey } from '../customers/records/team-id.ts';
+import { lastUsesBackup } from '../extensions/usage/last-uses-backup.ts';
 import { UsageBackup } from '../extensions/usage/usage-backup.ts';
 import type { Limit } from '../limiter/compiling/limit.ts';
 import type { InstanceLimiter } from './limiter/instance-limiter.ts';
@@ -31,7 +32,8 @@ export function backupPartsOf(limiter: InstanceLimiter, clock: Clock): readonly 
     adjustments: usage,
     keysOf: (limit) => distinct(keysOf(limit, limiter, usage, clock)),
   });
-  return usage === undefined ? [records, quotas] : [records, usage, quotas];
+  const lastUses = limiter.lastUses && lastUsesBackup(limiter.lastUses);
+  return [records, usage, lastUses, quotas].filter((part) => part !== undefined);
 }
 
 /**

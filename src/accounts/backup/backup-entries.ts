@@ -3,6 +3,9 @@ import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { RecordVersion } from '../../customers/records/record-format.ts';
 
+/** The latest time that a `Date` can have. */
+const LATEST_DATE_MS = 8.64e15;
+
 const Time = Type.Number({ minimum: 0, description: 'Unix milliseconds.' });
 const SignedUnits = Type.Integer({
   minimum: Number.MIN_SAFE_INTEGER,
@@ -55,6 +58,12 @@ const LabelEntry = Type.Object({
   keptUntil: Time,
 });
 
+const LastUseEntry = Type.Object({
+  kind: Type.Literal('lastUse'),
+  client: Type.String({ pattern: '^\\S+=\\S*$', description: 'The ID of a customer.' }),
+  at: Type.Integer({ minimum: 0, maximum: LATEST_DATE_MS, description: 'Unix milliseconds.' }),
+});
+
 const QuotaEntry = Type.Object({
   kind: Type.Literal('quota'),
   limit: Type.String(),
@@ -75,6 +84,7 @@ export const BackupEntrySchema = Type.Union([
   CountedSinceEntry,
   MarkEntry,
   LabelEntry,
+  LastUseEntry,
 ]);
 export type BackupEntry = Static<typeof BackupEntrySchema>;
 

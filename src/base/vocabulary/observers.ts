@@ -43,6 +43,12 @@ export interface DenialObserver {
   countDenial(customer: string, limit: string, address: string): void;
 }
 
+/** Observes the requests of registered customers, even those that are refused. */
+export interface UseObserver {
+  /** @param customer the ID of the customer's record, which has no credentials */
+  noteUse(customer: string): void;
+}
+
 /** Observes the address and the header fields of each request. */
 export interface ClientObserver {
   /** Counts a request. `fields` has the names and values of its header fields, alternating. */

@@ -21,6 +21,7 @@ const NOUNS: Partial<Record<BackupEntry['kind'], readonly [one: string, many: st
   adjustment: ['adjustment', 'adjustments'],
   mark: ['usage mark', 'usage marks'],
   label: ['label of an expired customer', 'labels of expired customers'],
+  lastUse: ['last use', 'last uses'],
   quota: ['quota', 'quotas'],
 };
 

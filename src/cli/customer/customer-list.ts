@@ -44,7 +44,7 @@ export function listCustomersCommand({ team, ...flags }: ListFlags): Promise<num
     await warnOfBlocked(clients, admin);
     if (flags.json) return `${printableJson({ clients })}\n`;
     if (flags.csv) return csvOf(withoutRotated(clients), await listClients(admin, '/v1/teams'));
-    if (clients.length > 0) return tableOf(clients);
+    if (clients.length > 0) return tableOf(clients, { hasLastUse: true });
 
     if (team === undefined) return 'no customers are registered\n';
     return 'no customer is in a team with this name (sluice team list shows names and labels)\n';

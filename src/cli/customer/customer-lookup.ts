@@ -1,4 +1,5 @@
 /** Finds the customer that an argument of `sluice customer`, `block` or `unblock` names. */
+import type { LastUse } from '../../accounts/customers/last-use-schema.ts';
 import { printable } from '../../base/text/printable.ts';
 import { parseClient, writtenId } from '../../customers/client-id.ts';
 import type { Customer } from '../../customers/records/record.ts';
@@ -8,7 +9,7 @@ import type { AdminListener } from '../client/admin-listener.ts';
 import { withoutNotes } from '../client/client-argument.ts';
 
 /** A customer with its ID, as the admin API lists it. */
-export interface ListedCustomer extends Customer {
+export interface ListedCustomer extends Customer, LastUse {
   readonly client: string;
   /** The plan of the customer's team. It is present only if the customer names no plan. */
   readonly inheritedPlan?: string;

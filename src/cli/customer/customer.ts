@@ -9,7 +9,7 @@ import { formatTable } from '../../base/text/table.ts';
 import { isHashOrId } from '../../config/mistakes/new-keys.ts';
 import { writtenId } from '../../customers/client-id.ts';
 import type { Customer } from '../../customers/records/record.ts';
-import { rotationText } from '../../extensions/dashboard/presentation/match-text.js';
+import { lastUseText, rotationText } from '../../extensions/dashboard/presentation/match-text.js';
 import { AdminResponseError, callAdmin, printWarning } from '../client/admin-client.ts';
 import type { AdminListener } from '../client/admin-listener.ts';
 import { parseAdminFlag } from '../client/admin-listener.ts';
@@ -200,8 +200,12 @@ export function describe(customer: ListedCustomer): string {
   return printable(writtenId(customer.client) + details);
 }
 
-/** Sorts the rows by label. The admin API sorts customers by ID, which is usually a hash. */
-export function tableOf(customers: readonly ListedCustomer[]): string {
+/**
+ * Sorts the rows by label. The admin API sorts customers by ID, which is usually a hash.
+ *
+ * @param hasLastUse whether the customers come from the list, since a search reads no last uses
+ */
+export function tableOf(customers: readonly ListedCustomer[], { hasLastUse = false } = {}): string {
   const { compare } = new Intl.Collator('en', { numeric: true });
   const sorted = customers.toSorted(
     (a, b) => compare(a.label ?? '', b.label ?? '') || compare(a.client, b.client),
@@ -209,10 +213,12 @@ export function tableOf(customers: readonly ListedCustomer[]): string {
   const rows = sorted.map((customer) => [
     writtenId(customer.client),
     ...FIELDS.map(({ field }) => cellOf(customer, field)),
+    ...(hasLastUse ? [lastUseText(customer)] : []),
     rotationText(customer) ?? '',
   ]);
   const hasNotes = customers.some(({ rotation }) => rotation !== undefined);
-  return formatTable(['ID', ...FLAG_NAMES, hasNotes ? 'note' : ''], rows);
+  const lastUse = hasLastUse ? ['last used'] : [];
+  return formatTable(['ID', ...FLAG_NAMES, ...lastUse, hasNotes ? 'note' : ''], rows);
 }
 
 function cellOf(customer: ListedCustomer, field: keyof Customer): string {

@@ -12,6 +12,7 @@ import { writtenId } from '../../customers/client-id.ts';
 import {
   isBlockedWithTeam,
   labelOfMatch,
+  lastUseText,
   matchedByText,
   planText,
   rotationText,
@@ -37,6 +38,14 @@ export function matchLine(match: SearchMatch): string {
   ].filter(Boolean);
   const details = facts.length === 0 ? '' : ` (${facts.join(', ')})`;
   return printable(`${writtenId(client)}${details}, matched by ${matchedByText(match)}`);
+}
+
+/** Returns a line with the last use of a registered customer, and no line for other clients. */
+export function lastUseLines(match: SearchMatch): string[] {
+  if (match.customer === undefined) return [];
+
+  const isKnown = match.lastUsedAt !== undefined || match.unusedSince !== undefined;
+  return [`last used: ${lastUseText(match)}${isKnown ? '' : ' (it needs a working Redis)'}`];
 }
 
 /**

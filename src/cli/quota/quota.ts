@@ -22,6 +22,7 @@ import type { QuotaChange } from './quota-changes.ts';
 import { applyChange } from './quota-changes.ts';
 import {
   denialLines,
+  lastUseLines,
   limitTitle,
   matchLine,
   quotaLines,
@@ -147,6 +148,7 @@ async function printMatches(
   const matches = toChange === undefined ? found : [toChange];
   const lines = matches.flatMap((match) => [
     matchLine(match),
+    ...lastUseLines(match),
     ...denialLines(match),
     ...shadowLines(match, limits),
     ...unknownPlanLines(match),

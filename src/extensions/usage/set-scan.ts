@@ -44,11 +44,12 @@ export async function* scanSet(
   runner: ScriptRunner,
   redisKey: string,
   lookups: readonly Lookup[] = [],
+  maxPage = MAX_PAGE,
 ): AsyncGenerator<{ readonly entries: ScannedEntry[]; readonly size: number }> {
   const script = loadScript('usage_read');
   const keys = [redisKey, ...lookups.map((lookup) => lookup.redisKey)];
   const prefixes = lookups.map(({ prefix }) => prefix);
-  const count = Math.min(MAX_PAGE, Math.ceil(LOOKUPS_PER_PAGE / keys.length));
+  const count = Math.min(maxPage, Math.ceil(LOOKUPS_PER_PAGE / keys.length));
 
   let cursor = SCAN_BOUNDARY;
   let firstRun: string | undefined;

@@ -93,7 +93,7 @@ describe('sluice customer', () => {
     ]) {
       const { code, stderr } = await shop.run(...args);
       assert.equal(code, 1);
-      assert.ok(stderr.endsWith(table), stderr);
+      assert.ok(stderr.endsWith(table.replaceAll(/ +(last used|unknown)$/gm, '')), stderr);
     }
     assert.equal((await shop.run('list')).stdout, table);
   });

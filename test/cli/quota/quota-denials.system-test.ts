@@ -54,7 +54,8 @@ describe('sluice quota', () => {
     });
     const shown = await sluice(current, ['quota', ACME]);
     assert.deepEqual([shown.code, shown.stderr], [0, '']);
-    assert.deepEqual(shown.stdout.replaceAll(TIME, 'TIME').split('\n').slice(1), [
+    assert.match(shown.stdout, /^last used: \d{4}-\S+Z$/m);
+    assert.deepEqual(shown.stdout.replaceAll(TIME, 'TIME').split('\n').slice(2), [
       'denied by per-address: 5 requests, first at TIME, last at TIME from 127.0.0.1',
       'there may have been more denials ' +
         '(a flood or an outage of Redis can leave gaps, which only the log fills)',

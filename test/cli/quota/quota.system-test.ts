@@ -129,7 +129,7 @@ describe('sluice quota', () => {
       [`${ACME.replace('credential=', '')}  banned`, 'hash'],
     ] as const) {
       const { code, stdout, stderr } = await quota(text);
-      const [who, denials, counter = '', ban = ''] = stdout.split('\n');
+      const [who, , denials, counter = '', ban = ''] = stdout.split('\n');
       assert.deepEqual([code, stderr], [0, '']);
       assert.equal(who, `${ACME} (Acme (EU), plan pro), matched by ${matchedBy}`);
       assert.equal(
@@ -182,7 +182,7 @@ describe('sluice quota', () => {
     assert.equal(listed.code, 0);
     assert.match(
       listed.stdout,
-      /^2 clients match.*\n(credential=\S+ \(Twin\), matched by label\n){2}$/,
+      /^2 clients match.*\n(credential=\S+ \(Twin\), matched by label\nlast used: .*\n){2}$/,
     );
     for (const { code, stdout, stderr } of refused) {
       assert.equal(code, 1);

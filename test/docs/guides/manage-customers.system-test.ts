@@ -43,7 +43,8 @@ async function waitForInstances(adminPorts: readonly number[]): Promise<void> {
     const lists = new Set<string>();
     for (const port of adminPorts) {
       assert.equal((await request({ port, path: '/readyz' })).status, 200);
-      lists.add((await request({ port, path: '/v1/customers' })).text());
+      const list = (await request({ port, path: '/v1/customers' })).text();
+      lists.add(list.replaceAll(/,"(lastUsedAt|unusedSince)":"[^"]+"/g, ''));
     }
     return lists.size === 1;
   });
@@ -52,7 +53,7 @@ async function waitForInstances(adminPorts: readonly number[]): Promise<void> {
 /** Removes times, and the indentation, which depends on `uniq`. */
 function comparable(output: string): string {
   return output
-    .replaceAll(/\b(at|until) \d{4}-\S+Z\b/g, '$1 TIME')
+    .replaceAll(/\b(at|until|used:) \d{4}-\S+Z\b/g, '$1 TIME')
     .replaceAll(/\bfull in \w+/g, 'full in TIME')
     .replaceAll(/^ +/gm, '')
     .trim();

@@ -128,7 +128,22 @@ export class RedisData {
     else this.#entries.set(key, { value, expiresAt });
   }
 
+  /** Runs `ZADD key GT score member [score member ...]`, and returns the number of new members. */
+  #raiseScores([key = '', , ...values]: readonly LuaValue[]): LuaValue {
+    let added = 0;
+    for (let i = 0; i < values.length; i += 2) {
+      const [score = '', member = ''] = values.slice(i, i + 2);
+      const stored = this.#command('ZSCORE', [key, member]);
+      if (stored === false || Number(stored) < Number(score)) {
+        added += Number(this.#command('ZADD', [key, score, member]));
+      }
+    }
+    return added;
+  }
+
   readonly #command = (name: string, args: readonly LuaValue[]): LuaValue => {
+    if (name === 'ZADD' && args[1] === 'GT') return this.#raiseScores(args);
+
     const [key = '', a = '', b = '', c = ''] = argumentsOf(name, args);
     if (name === 'TIME') {
       const now = this.now();
