@@ -37,14 +37,13 @@ export interface Operator {
 /** A token needs one of these scopes to learn anything about customers and teams. */
 export const CUSTOMER_READERS: readonly AdminScope[] = ['read', 'customers'];
 
-/** Finds the keys that have usage. */
+/**
+ * Finds the keys that have usage in a stored period, even if credits have canceled it. Methods take
+ * the name of the period, and throw a `StoreError` if Redis is unavailable.
+ */
 export interface StoredUsage {
-  /**
-   * Returns which of these keys have usage in the stored period with this name, and whether
-   * that period is marked as incomplete. Rejects with a `StoreError`.
-   */
-  search(
-    period: string,
-    keys: readonly string[],
-  ): Promise<{ readonly keys: ReadonlySet<string>; readonly isIncomplete: boolean }>;
+  /** Returns which of these keys have usage. */
+  keysAmong(period: string, keys: readonly string[]): Promise<ReadonlySet<string>>;
+  /** Yields pages with all keys that have usage. */
+  allKeys(period: string): AsyncIterable<readonly string[]>;
 }

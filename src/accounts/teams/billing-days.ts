@@ -1,6 +1,5 @@
 /** Keeps the history of a team's billing days, so that a new day never makes months overlap. */
-import { isDeepStrictEqual } from 'node:util';
-import { conflict } from '../../admin/problems.ts';
+import { conflict, orUnavailable } from '../../admin/problems.ts';
 import { DAY_MS } from '../../base/units.ts';
 import type { EarlierDay } from '../../customers/records/record.ts';
 import { teamKey } from '../../customers/records/team-id.ts';
@@ -8,12 +7,6 @@ import type { BillingDays } from '../../limiter/plans/team-months.ts';
 import type { AccountState } from '../account-state.ts';
 import type { LatestUsage } from './team-usage.ts';
 import { latestUsageOf } from './team-usage.ts';
-
-/** The latest usage of a team, and the billing days under which it was looked up. */
-export interface KnownUsage {
-  readonly days: BillingDays;
-  readonly latest: LatestUsage | undefined;
-}
 
 /** A change shapes the two months after it, and their usage is kept for 100 days. */
 const EARLIER_DAY_KEPT_MS = 200 * DAY_MS;
@@ -30,17 +23,19 @@ interface NewDay {
   readonly firstDay: number | undefined;
 }
 
-/** Looks up the usage of each team whose billing day changes. The result is by name. */
-export async function usageBeforeNewDays(
+/**
+ * Looks up the usage of each team whose billing day changes. The result is by name.
+ * @throws ProblemError 503 if the usage cannot be read
+ */
+export function usageBeforeNewDays(
   teams: readonly NewDay[],
   state: AccountState,
-): Promise<Map<string, KnownUsage>> {
+): Promise<Map<string, LatestUsage>> {
   const moved = teams.flatMap(({ name, firstDay }) => {
     const days = daysOf(state.records.teams.billingDaysOf(teamKey(name)));
     return days.firstDay === firstDay ? [] : { name, days };
   });
-  const latest = await latestUsageOf(moved, state);
-  return new Map(moved.map(({ name, days }) => [name, { days, latest: latest.get(name) }]));
+  return orUnavailable(latestUsageOf(moved, state), 'nothing was changed');
 }
 
 /** Returns only the billing days of a team. */
@@ -48,18 +43,18 @@ export function daysOf({ firstDay, earlierDays }: BillingDays = {}): BillingDays
   return { ...(firstDay !== undefined && { firstDay }), ...(earlierDays && { earlierDays }) };
 }
 
-/** Returns the earlier days of a team once it has this first day. */
+/**
+ * Returns the earlier days of a team once it has this first day.
+ * @param latest is missing if the team had this day until another request changed it just now
+ */
 export function historyAfter(
   current: BillingDays | undefined,
   firstDay: number | undefined,
-  usage: KnownUsage | undefined,
+  latest: LatestUsage | undefined,
   now: number,
 ): readonly EarlierDay[] {
   const { earlierDays = [], ...day } = daysOf(current);
   if (day.firstDay === firstDay) return earlierDays;
-
-  // If another request has changed the day meanwhile, the usage may be in other months.
-  const latest = isDeepStrictEqual(usage?.days, daysOf(current)) ? usage?.latest : 'current';
   if (latest === 'none') return [];
 
   const kept = earlierDays.filter(({ changedAt }) => changedAt + EARLIER_DAY_KEPT_MS > now);

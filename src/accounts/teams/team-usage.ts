@@ -1,17 +1,17 @@
 /** Finds out whether teams have usage, which decides when a new billing day can begin. */
 
 import { DEFAULT_CALENDAR, periodAt } from '../../base/calendar.ts';
-import { PeerError, StoreError } from '../../base/errors.ts';
 import { yieldingPages } from '../../base/pages.ts';
 import { DAY_MS } from '../../base/units.ts';
 import type { LimitConfig } from '../../config/config.ts';
+import { teamIn } from '../../customers/key-owners.ts';
 import { teamId, teamKey } from '../../customers/records/team-id.ts';
 import type { BillingDays, TeamMonth } from '../../limiter/plans/team-months.ts';
 import { teamMonthAt, usesFirstDayOfTeam } from '../../limiter/plans/team-months.ts';
 import { totalName } from '../../limiter/plans/usage-periods.ts';
 import type { AccountState } from '../account-state.ts';
 
-/** The latest month in which a team may have usage, in any limit that uses its billing day. */
+/** The latest month in which a team has usage, in any limit that uses its billing day. */
 export type LatestUsage = 'current' | 'earlier' | 'none';
 
 /** A team, with the billing days under which its usage has been counted. */
@@ -25,7 +25,12 @@ const USAGE_KEPT_MS = 100 * DAY_MS;
 /** The counters of this many teams are read at the same time. */
 const TEAMS_PER_PAGE = 100;
 
-/** Returns the latest usage of each team, by its name. */
+/**
+ * Returns the latest usage of each team, by its name. Only stored usage and counters show usage. A
+ * mark of lost usage names no team, so it would give each signup of its month a second quota.
+ *
+ * @throws StoreError if the usage or a counter cannot be read
+ */
 export async function latestUsageOf(
   teams: readonly BilledTeam[],
   state: AccountState,
@@ -35,11 +40,9 @@ export async function latestUsageOf(
     // Nearly all teams of an import have the same days, and time zones are slow.
     for (const group of Map.groupBy(teams, ({ days }) => JSON.stringify(days)).values()) {
       const months = keptMonthsOf(group[0]?.days ?? {}, limit, state.clock.now());
-      for await (const page of yieldingPages(state.clock, group, TEAMS_PER_PAGE)) {
-        const names = page.map(({ name }) => name);
-        for (const [name, usage] of await usageIn(limit, names, months, state)) {
-          if (latest.get(name) !== 'current') latest.set(name, usage);
-        }
+      const names = group.map(({ name }) => name);
+      for (const [name, usage] of await usageIn(limit, names, months, state)) {
+        if (latest.get(name) !== 'current') latest.set(name, usage);
       }
     }
   }
@@ -59,44 +62,65 @@ function keptMonthsOf(days: BillingDays, limit: LimitConfig, now: number): strin
   return names;
 }
 
-/**
- * Returns the teams that may have usage in one limit. Where that cannot be known, each team with a
- * key counts as used: a new day that begins too late is harmless, unlike months that overlap.
- */
+/** Returns the teams that have usage in one limit. */
 async function usageIn(
   limit: LimitConfig,
   names: readonly string[],
   months: readonly string[],
   state: AccountState,
 ): Promise<Map<string, LatestUsage>> {
-  const withKeys = names.filter((name) => state.records.teams.hasKeys(name));
-  const assumed = new Map(withKeys.map((name) => [name, 'current'] as const));
-  // The counters of a key with several parts cannot be found by one part.
-  if (limit.key.length > 1) return assumed;
-
   const found = new Map<string, LatestUsage>();
-  try {
-    for (const [age, month] of [...months.entries()].reverse()) {
-      const stored = await state.storedUsage?.search(
-        month,
-        names.map((name) => keyOf(name, limit)),
-      );
-      const used = names.filter((name) => stored?.keys.has(keyOf(name, limit)));
-      const lost = stored?.isIncomplete ? withKeys : [];
-      for (const name of [...used, ...lost]) found.set(name, age === 0 ? 'current' : 'earlier');
-    }
-
-    // Usage reaches Redis a second after its counter, and never without Redis.
-    const readCounters = async (name: string): Promise<void> => {
-      const counters = await state.keys().peek(limit.name, keyOf(name, limit), [], { exact: true });
-      if (counters?.some(({ present }) => present)) found.set(name, 'current');
-    };
-    await Promise.all(names.map(readCounters));
-    return found;
-  } catch (error) {
-    if (!(error instanceof StoreError || error instanceof PeerError)) throw error;
-    return new Map([...found, ...assumed]);
+  for (const [age, month] of [...months.entries()].reverse()) {
+    const billed = await teamsBilledIn(month, limit, names, state);
+    for (const name of billed) found.set(name, age === 0 ? 'current' : 'earlier');
   }
+  // Usage reaches Redis a second after its counter, and never without Redis.
+  for (const name of await teamsWithCounters(limit, names, state)) found.set(name, 'current');
+  return found;
+}
+
+/** Returns the teams that have usage in the stored period with the name `month`. */
+async function teamsBilledIn(
+  month: string,
+  limit: LimitConfig,
+  names: readonly string[],
+  { storedUsage }: AccountState,
+): Promise<string[]> {
+  if (storedUsage === undefined) return [];
+  if (limit.key.length === 1) {
+    const keys = names.map((name) => keyOf(name, limit));
+    const billed = await storedUsage.keysAmong(month, keys);
+    return names.filter((name) => billed.has(keyOf(name, limit)));
+  }
+
+  // A key with several parts cannot be looked up by one part.
+  const billed = new Set<string | undefined>();
+  for await (const keys of storedUsage.allKeys(month)) {
+    for (const key of keys) billed.add(teamIn(key, limit.key));
+  }
+  return names.filter((name) => billed.has(teamKey(name)));
+}
+
+/**
+ * Returns the teams whose counter has units. The counters of a key with several parts cannot be
+ * found, but each counter with units runs to the end of its month, whatever the new day is.
+ */
+async function teamsWithCounters(
+  limit: LimitConfig,
+  names: readonly string[],
+  state: AccountState,
+): Promise<string[]> {
+  if (limit.key.length > 1) return [];
+
+  const found: string[] = [];
+  const readCounters = async (name: string): Promise<void> => {
+    const counters = await state.keys().peek(limit.name, keyOf(name, limit), [], { exact: true });
+    if (counters?.some(({ present }) => present)) found.push(name);
+  };
+  for await (const page of yieldingPages(state.clock, names, TEAMS_PER_PAGE)) {
+    await Promise.all(page.map(readCounters));
+  }
+  return found;
 }
 
 /** Returns the key of a team in a limit whose key has one part. */

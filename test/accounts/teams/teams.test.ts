@@ -148,7 +148,7 @@ describe('the billing day of a team', () => {
     assert.deepEqual(await renewals(shop, '2090-01-06'), ['02-06', '03-06']);
   });
 
-  for (const key of ['customer:team', 'header:x-org|customer:team', ['method', 'customer:team']]) {
+  for (const key of ['customer:team', 'header:x-org|customer:team']) {
     it(`begins when a used month ends, with the key ${key}`, async () => {
       await using shop = await start({ limits: { monthly: { ...MONTHLY, key } } });
       assert.equal(await shop.useUp('a'), 2);
@@ -160,6 +160,18 @@ describe('the billing day of a team', () => {
       assert.deepEqual(await renewals(shop, '2090-01-06'), ['02-01', '02-07', '03-07']);
     });
   }
+
+  it('refills no counter of a key with several parts, and applies to a signup', async () => {
+    const key = ['method', 'customer:team'];
+    await using shop = await start({ limits: { monthly: { ...MONTHLY, key } } });
+    assert.equal(await shop.useUp('a'), 2);
+    await shop.ok('PATCH', ACME, { firstDay: 7 });
+    assert.deepEqual(await renewals(shop, '2090-01-06'), ['02-01', '02-07', '03-07']);
+
+    await using other = await start({ limits: { monthly: { ...MONTHLY, key } } });
+    await other.ok('PATCH', ACME, { firstDay: 6 });
+    assert.deepEqual(await renewals(other, '2090-01-06'), ['01-06', '02-06', '03-06']);
+  });
 
   it('outlasts a removal, and a new record, until the month ends', async () => {
     await using shop = await start();
