@@ -35,7 +35,7 @@ const MIN_PERIOD_RATIO = 0.9;
  * Counts units in days, weeks or months of a calendar. Only instances know the calendar, so the end
  * of the period is a part of the policy and of the state.
  *
- * A period that has begun runs to its end, even if the calendar changes. Near the boundary, an
+ * A period that has units runs to its end, even if the calendar changes. Near the boundary, an
  * instance with a slow clock continues the new period, and one with a fast clock the old period.
  * Therefore neither a changed first day nor a clock that differs gives anyone a second quota.
  *
@@ -58,9 +58,11 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
     const { limit, windowMs } = policy;
     let end = policy.end;
     let count = 0;
-    // Ignores states from a wrong clock.
+    // Ignores states from a wrong clock. A state without units follows a new calendar, as the
+    // invoice does, but near the boundary it shows that the next period has begun.
     if (
       state !== undefined &&
+      (state.count > 0 || end <= now + GRACE_MS) &&
       state.end > Math.min(now, end - 1) &&
       state.end <= now + 2 * windowMs
     ) {
