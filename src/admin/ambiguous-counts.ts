@@ -20,6 +20,11 @@ export function ambiguousCountIn(json: string): ProblemError | undefined {
   return undefined;
 }
 
+/** Returns the JSON with each count such as `20.00` as a string, because it is 20 after parsing. */
+export function withDecimalCountsQuoted(json: string): string {
+  return json.replace(COUNT_WITH_DOT, '"$1":"$2"');
+}
+
 /**
  * Prepares a new override for its checks. Each rate that the stored override has, too, gets its
  * canonical form, so that a record with `$1.500/1mo` can be read, edited and written back.

@@ -53,6 +53,16 @@ const UNUSED_CLIENT: Problem = {
   detail: 'this client has no record, and no usage in this period',
   hint: 'check the spelling and the period, or add the customer first',
 };
+const UNEXPECTED_DOLLARS: Problem = {
+  status: 400,
+  detail: 'the units are dollars, but this limit does not count money',
+  hint: 'write a whole number, such as -200',
+};
+const MISSING_SIGN: Problem = {
+  status: 400,
+  detail: 'the units look like dollars, but a plain number means millionths of a dollar',
+  hint: "write dollars with their sign, as in '$20.00', or millionths without a decimal point",
+};
 const FUTURE_PERIOD: Problem = {
   status: 400,
   detail: 'this period has not begun',
@@ -189,21 +199,23 @@ export class AdjustmentBatch {
   }
 
   #unitsOf(written: number | string): number {
-    const reading = readUnits(String(written), 'the field units');
+    const text = String(written);
+    const reading = readUnits(text, 'the field units');
     if ('error' in reading) {
       const { message, hint } = reading.error;
       throw new ProblemError({ status: 400, detail: message, hint });
     }
     const parsed = reading.value;
-    if (!parsed.isMoney || countsMoney(this.#limit)) return parsed.units;
-
-    const detail = 'the units are dollars, but this limit does not count money';
-    throw new ProblemError({ status: 400, detail, hint: 'write a whole number, such as -200' });
+    const isBudget = countsMoney(this.#limit);
+    if (parsed.isMoney && !isBudget) throw new ProblemError(UNEXPECTED_DOLLARS);
+    if (!parsed.isMoney && isBudget && text.includes('.')) throw new ProblemError(MISSING_SIGN);
+    return parsed.units;
   }
 
   /**
-   * Finds the entries whose key has usage in the wanted period. A key can have it under another
-   * period than its record says today: it may have been removed, or have had another billing day.
+   * Finds the entries whose key has a row in the usage list of the wanted period, and gives them
+   * the period of that row. It can be another period than the key's record says today: the key may
+   * have been removed, or have had another billing day.
    */
   async #findRows(
     entries: readonly Entry[],
@@ -223,14 +235,15 @@ export class AdjustmentBatch {
       await search(period, group);
     }
 
-    // A team keeps the history of its day, and a running period of a customer has today's day.
+    // A running period has today's day, and the history of a team gives each date its month.
+    const isDateOfTeam = typeof wanted === 'number' && countsByTeam(this.#limit);
     const mayHaveMoved = ({ isRegistered, adjustment }: Entry): boolean =>
-      !isRegistered ||
-      (!countsByTeam(this.#limit) && totalNamed(adjustment.period).end <= this.#now);
+      !isRegistered || (!isDateOfTeam && totalNamed(adjustment.period).end <= this.#now);
     if (unused.values().some(mayHaveMoved)) {
       const query = { limit: this.#limit.name, period: wanted, isMoney: countsMoney(this.#limit) };
       const { periods } = await contentsOf(query, this.#usage.tables, this.#deps);
-      for (const { name } of periods.filter(({ isInUse }) => isInUse)) {
+      const latestFirst = periods.filter(({ isInUse }) => isInUse).sort((a, b) => b.end - a.end);
+      for (const { name } of latestFirst) {
         await search(name, [...unused].filter(mayHaveMoved));
       }
     }

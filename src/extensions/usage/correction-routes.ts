@@ -5,6 +5,7 @@ import { Type } from 'typebox';
 import { closed } from '../../accounts/route-options.ts';
 import { requireLatestRecords, requireRecords } from '../../accounts/writes/latest-records.ts';
 import type { AdminApp } from '../../admin/admin-server.ts';
+import { withDecimalCountsQuoted } from '../../admin/ambiguous-counts.ts';
 import type { ScopedRequest } from '../../admin/guard.ts';
 import { hasScope, requireScope } from '../../admin/guard.ts';
 import { problems } from '../../admin/openapi-problems.ts';
@@ -65,17 +66,19 @@ export function adjustmentRoute(app: AdminApp, deps: UsageRoutesDeps): void {
       },
     },
     async (request) => {
-      const { params, body, by } = request;
+      const { params, body, bodyJson = '', by } = request;
       // With an outdated team or billing day, a repeat could reach another row, and count again.
       await requireLatestRecords(deps.records);
 
       const limit = limitWithUsage(params.limit, deps);
+      // A budget refuses 20.00, so the batch must see the units as they are written.
+      const { adjustments } = JSON.parse(withDecimalCountsQuoted(bodyJson)) as typeof body;
       const batch = new AdjustmentBatch(limit, deps);
-      const checked = await orUnavailable(batch.check(body.adjustments), 'nothing was adjusted');
+      const checked = await orUnavailable(batch.check(adjustments), 'nothing was adjusted');
       requireScopeForKeys(request, limit, checked, deps);
       if (body.dryRun) return { ...checked, ...notesOn(limit) };
 
-      const count = body.adjustments.length;
+      const count = adjustments.length;
       throwIfRefused(checked, count);
       const unfinished =
         'the adjustments may be unfinished, and must be sent with the same IDs again';

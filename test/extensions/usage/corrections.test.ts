@@ -131,6 +131,22 @@ describe('an adjustment', () => {
     assert.deepEqual(unitsOf(await shop.list('period=last')), [5]);
   });
 
+  it('reaches the row that the list of `last` has, after a new day in an unused month', async () => {
+    await using shop = await startWithAcme();
+    await shop.use([{}]);
+    shop.goTo('2027-01-10T12:00Z');
+    const earlierDays = [{ changedAt: Date.parse('2027-01-10'), wasUnused: true as const }];
+    const value = { name: 'acme', firstDay: 6, earlierDays };
+    await shop.records.put([{ kind: 'team', client: teamId('acme'), value }]);
+
+    await assertStatus(adjust(shop, { units: -2, period: 'last' }), 200, /"to":"2027-01-01/);
+    assert.deepEqual(unitsOf(await shop.list('period=last')), [5]);
+
+    // A date names its own month, and of two rows, `last` is the later one.
+    await assertStatus(adjust(shop, { id: 'a-2', period: '2027-01-03' }), 200, /"to":"2027-01-06/);
+    await assertStatus(adjust(shop, { id: 'a-3', period: 'last' }), 200, /"to":"2027-01-06/);
+  });
+
   it('needs an ID instead of the label of a rotated key, if the limit counts by key', async () => {
     await using shop = await startWithAcme(BY_KEY);
     await register(shop, 'new', { label: 'ACME server', team: 'acme' });
