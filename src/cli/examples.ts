@@ -52,6 +52,7 @@ const EXAMPLES: Readonly<Record<string, readonly string[]>> = {
     'list --limit monthly --period last --csv > usage.csv',
     'adjust acme --limit monthly --units=-500 --id ticket-42 --reason outage',
     'adjust --limit monthly --file usage-so-far.csv',
+    'adjustments acme --limit monthly',
     'acknowledge --limit monthly --period last',
   ],
   backup: ['sluice.backup'],

@@ -41,6 +41,7 @@ describe('the OpenAPI document', () => {
       'GET /v1/limits/{limit}/overrides',
       'GET /v1/limits/{limit}/overrides/{key}',
       'GET /v1/limits/{limit}/usage',
+      'GET /v1/limits/{limit}/usage/adjustments',
       'GET /v1/peers',
       'GET /v1/snapshot',
       'GET /v1/teams',

@@ -74,7 +74,7 @@ function withCustomerFields(command: Command): Command {
     )
     .option(
       '--first-day <day>',
-      'day on which the billing month begins, from 1 to 31',
+      'day on which the billing month begins, from 1 to 31; prefer sluice team set --first-day',
       single('--first-day'),
     )
     .option(

@@ -58,7 +58,7 @@ export function addUsage(program: Command, exit: Exit): void {
       single('--units'),
     )
     .option('--id <id>', 'your name for the adjustment; it counts once per client', single('--id'))
-    .option('--reason <text>', 'why the usage is adjusted, for the log', single('--reason'))
+    .option('--reason <text>', 'why the usage is adjusted', single('--reason'))
     .option(
       '--file <file>',
       'read adjustments from a CSV file, or - for standard input, with the columns client, ' +
@@ -69,6 +69,16 @@ export function addUsage(program: Command, exit: Exit): void {
     .action(async (client: string | undefined, flags: AdjustFlags) => {
       const { adjustUsageCommand } = await import('./usage-adjust.ts');
       exit(await adjustUsageCommand(client, flags));
+    });
+
+  subcommand('adjustments', 'list the ID, units, time and reason of each adjustment')
+    .argument('[client]', `${CLIENT_HELP} (default: all clients)`)
+    .addOption(currencyOption())
+    .addOption(new Option('--csv', 'print CSV').conflicts('json'))
+    .option('--json', 'print JSON')
+    .action(async (client: string | undefined, flags: ListFlags) => {
+      const { listAdjustmentsCommand } = await import('./usage-adjustments.ts');
+      exit(await listAdjustmentsCommand(client, flags));
     });
 
   subcommand('acknowledge', 'end the marks of an incomplete period, after you have dealt with them')

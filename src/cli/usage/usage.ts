@@ -23,7 +23,7 @@ export interface AcknowledgeFlags extends UsageFlags {
   readonly currency?: string;
 }
 
-/** The flags of `sluice usage list`. */
+/** The flags of `sluice usage list`, and except for `by`, of `sluice usage adjustments`. */
 export interface ListFlags extends AcknowledgeFlags {
   readonly by?: string;
   readonly csv?: boolean;
@@ -54,12 +54,11 @@ export async function listUsageCommand(
   flags: ListFlags,
 ): Promise<number> {
   const admin = checkedAdminOf(flags);
-  if (client?.trim() === '') throw usageError('the client is empty (leave it out to list all)');
+  checkClient(client);
 
   let list: Export;
   try {
-    const key = client === undefined ? undefined : await findKey(admin, flags.limit, client);
-    const text = await download(admin, flags, key);
+    const text = await download(admin, '', client, flags);
     list = flags.csv ? csvExport(text) : jsonExport(text, flags);
   } catch (error) {
     printError(error);
@@ -126,6 +125,11 @@ export function checkedAdminOf({ admin, limit, period }: UsageFlags): AdminListe
   return parseAdminFlag(admin);
 }
 
+/** @throws SluiceError SLUICE_USAGE if the optional client of a list is empty */
+export function checkClient(client: string | undefined): void {
+  if (client?.trim() === '') throw usageError('the client is empty (leave it out to list all)');
+}
+
 /** Returns whether a text has the form of a period. The instance checks that its date exists. */
 export function isPeriod(text: string): boolean {
   return /^(current|last|\d{4}-\d{2}-\d{2})$/.test(text);
@@ -140,11 +144,7 @@ export function usagePath(limit: string): string {
  * Returns the key under which a limit lists a client, and prints a note if that is the client's
  * team. The client may be an API key, so it is sent only in a body.
  */
-export async function findKey(
-  admin: AdminListener,
-  limit: string,
-  client: string,
-): Promise<string> {
+async function findKey(admin: AdminListener, limit: string, client: string): Promise<string> {
   const options = { method: 'POST', body: { client: withoutNotes(client) }, field: 'key' } as const;
   const response = await callAdmin(admin, `${usagePath(limit)}/search`, options);
   const { key, team } = response as { readonly key: string; readonly team?: string };
@@ -154,20 +154,23 @@ export async function findKey(
   return key;
 }
 
-async function download(
+/** Returns the JSON or CSV of a list, for one client or for all. */
+export async function download(
   admin: AdminListener,
+  route: '' | '/adjustments',
+  client: string | undefined,
   { limit, period, by, currency, csv }: ListFlags,
-  key: string | undefined,
 ): Promise<string> {
+  const key = client === undefined ? undefined : await findKey(admin, limit, client);
   const query = new URLSearchParams({ format: csv ? 'csv' : 'json' });
   for (const [name, value] of Object.entries({ period, by, currency, key })) {
     if (value !== undefined) query.set(name, value);
   }
-  return textOf(streamAdmin(admin, `${usagePath(limit)}?${query}`, USAGE_TIMEOUT_MS));
+  return textOf(streamAdmin(admin, `${usagePath(limit)}${route}?${query}`, USAGE_TIMEOUT_MS));
 }
 
 /** A proxy can hide that a response was aborted, but what has arrived is then not valid. */
-function invalidList(): Error {
+export function invalidList(): Error {
   return new Error('the response is not a complete usage list (check --admin, and try again)');
 }
 
@@ -190,15 +193,20 @@ function csvExport(text: string): Export {
   return { output: text, gaps, formerLimits };
 }
 
-function jsonExport(text: string, flags: ListFlags): Export {
-  let list: UsageListBody;
+/** @throws Error unless the text is JSON with a list of rows in the field `rows` */
+export function parseList<List>(text: string, rows: keyof List): List {
+  let list: List;
   try {
-    list = JSON.parse(text) as UsageListBody;
+    list = JSON.parse(text) as List;
   } catch {
     throw invalidList();
   }
-  if (!Array.isArray(list?.usage)) throw invalidList();
+  if (!Array.isArray(list?.[rows])) throw invalidList();
+  return list;
+}
 
+function jsonExport(text: string, flags: ListFlags): Export {
+  const list = parseList<UsageListBody>(text, 'usage');
   const output = flags.json ? `${printableJson(list)}\n` : usageTable(list.usage);
   return { output, gaps: [list, ...list.usage], formerLimits: list.formerLimits ?? [] };
 }

@@ -121,6 +121,18 @@ export const CurrencyChoice = Type.Optional(
   }),
 );
 
+/** Selects the format of a list. */
+export const FormatChoice = Type.Optional(
+  Type.Enum(['json', 'csv'], { description: 'Takes precedence over `Accept`.' }),
+);
+
+/** Selects one key of a list. */
+export const KeyChoice = Type.Optional(
+  Type.String({
+    description: 'Lists only this key, as the list shows it. Never send an API key here.',
+  }),
+);
+
 /** Names a client in the body of a request. It may be a credential. */
 export const ClientName = Type.String({
   description:

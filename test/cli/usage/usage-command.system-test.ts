@@ -92,6 +92,8 @@ async function checkQuotaAndInvoice(config: object): Promise<void> {
     [row?.adjustedUnits, row?.percentUsed, row?.incompleteSince],
     [3, 100, undefined],
   );
+  const { stdout } = await usage(b, 'adjustments ACME');
+  assert.match(stdout, /^KEY .*\n.* migration +6 .* test\n.* ticket-7 +-3 .* outage\n$/);
   const line = logLines(a).find(({ msg, id }) => msg === 'usage adjusted' && id === 'ticket-7');
   assert.deepEqual([line?.['client'], line?.['units'], line?.['reason']], [row?.key, -3, 'outage']);
 }
