@@ -6,6 +6,7 @@ import type { RestoreReport } from '../../accounts/backup/restore-report.ts';
 import { TARGET_DIFFERS } from '../../accounts/backup/restore-report.ts';
 import { sleep } from '../../base/clock.ts';
 import { pagesOf } from '../../base/pages.ts';
+import { DAY_MS } from '../../base/units.ts';
 import { parseTotal, storedLimitName } from '../../limiter/plans/usage-periods.ts';
 import type { LuaScript } from '../../redis/lua-script.ts';
 import { loadScript } from '../../redis/lua-script.ts';
@@ -34,6 +35,8 @@ const TABLES: readonly Table[] = ['models', 'estimates', 'units'];
 const RESTORE_MEMBER = `${PROCESS_PREFIX}restore`;
 /** This many entries block Redis for about a millisecond. */
 const ENTRIES_PER_CALL = 250;
+/** A weekly quota can outlast the month of its usage by a week, plus a change of the clocks. */
+const LONGEST_WEEK_MS = 8 * DAY_MS;
 /** As in `usage_restoring.lua`. */
 const FINISHED = 0;
 
@@ -85,13 +88,13 @@ export class UsageBackup implements BackupPart {
     return this.#usage.losses.disruptedAt > time;
   }
 
-  /** Yields the IDs of the keys that have usage in the running periods of a limit. */
+  /** Yields the IDs of the keys that have usage in a limit, and whose quota may be running. */
   async *keysOf(limit: string): AsyncGenerator<string[]> {
     const { runner, keys, clock } = this.#options;
     const storedName = storedLimitName(limit);
     for await (const period of this.#usage.tables.periodNames()) {
       const total = parseTotal(period);
-      if (total?.limit !== storedName || total.end <= clock.now()) continue;
+      if (total?.limit !== storedName || total.end + LONGEST_WEEK_MS <= clock.now()) continue;
 
       for (const redisKey of [keys.usage(period), keys.usageAdjusted(period)]) {
         for await (const { entries } of scanSet(runner, redisKey)) {
