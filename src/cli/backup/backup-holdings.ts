@@ -4,6 +4,8 @@
  *
  * There is one rule: whatever the earlier backup has, the new one must have too, unless it has
  * expired. The version of a record and a count only grow, and a removal leaves a tombstone.
+ *
+ * Breakdowns and last uses do not count, because a healthy Redis may drop them.
  */
 import type { FileHandle } from 'node:fs/promises';
 import type { BackupEntry } from '../../accounts/backup/backup-entries.ts';
@@ -13,7 +15,7 @@ import { USAGE_LIFETIME_MS } from '../../extensions/usage/usage-tables.ts';
 import { parseTotal } from '../../limiter/plans/usage-periods.ts';
 import { describeEntries, linesOf, parseLine } from './backup-file.ts';
 
-/** A record, a usage count or an adjustment in a backup. */
+/** A record, an adjustment, the usage of a key, or all usage of a period that has ended. */
 interface Holding {
   readonly kind: BackupEntry['kind'];
   /** Identifies it in all backups. */
@@ -31,20 +33,29 @@ export interface Holdings {
   readonly byId: ReadonlyMap<string, Holding>;
 }
 
-/** Reads the holdings of a backup. It skips damaged lines. */
-export async function holdingsOf(file: FileHandle): Promise<Holdings> {
+/**
+ * Reads the holdings of a backup. It skips damaged lines.
+ *
+ * The keys of a period that has ended by `now` share one holding, because 100 days of a daily quota
+ * would not fit into memory. Such a period gets no new units, so its sum shows a loss. In a running
+ * period, the new units of one key could hide the lost units of another.
+ */
+export async function holdingsOf(file: FileHandle, now: number): Promise<Holdings> {
   let createdAt: number | undefined;
   const byId = new Map<string, Holding>();
   for await (const line of linesOf(file)) {
     const entry = parseLine(line);
     createdAt ??= Date.parse(String(entry['createdAt']));
-    const holding = holdingOf(entry as BackupEntry);
-    if (holding !== undefined) byId.set(holding.id, holding);
+    const holding = holdingOf(entry as BackupEntry, now);
+    if (holding === undefined) continue;
+
+    const unitsSoFar = holding.kind === 'usage' ? (byId.get(holding.id)?.level ?? 0) : 0;
+    byId.set(holding.id, { ...holding, level: unitsSoFar + holding.level });
   }
   return { createdAt: createdAt ?? 0, byId };
 }
 
-function holdingOf(entry: BackupEntry): Holding | undefined {
+function holdingOf(entry: BackupEntry, now: number): Holding | undefined {
   const { kind } = entry;
   if (kind === 'record') {
     const [id, level, value] = entry.record;
@@ -53,7 +64,8 @@ function holdingOf(entry: BackupEntry): Holding | undefined {
   }
   if (kind === 'usage' && entry.table === 'units') {
     const { period, name, value, keptUntil } = entry;
-    return { kind, id: `${period} ${name}`, level: value, keptUntil };
+    const hasEnded = (parseTotal(period)?.end ?? 0) <= now;
+    return { kind, id: hasEnded ? period : `${period} ${name}`, level: value, keptUntil };
   }
   if (kind === 'adjustment') {
     const { period, key, id, units } = entry;

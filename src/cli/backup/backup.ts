@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
+import { systemClock } from '../../base/clock.ts';
 import { codeOf, reasonOf } from '../../base/errors.ts';
 import { printable } from '../../base/text/printable.ts';
 import { streamAdmin } from '../client/admin-client.ts';
@@ -42,7 +43,8 @@ export async function backupCommand(file: string, flags: BackupFlags): Promise<n
 
 /** Writes a temporary file next to `path`, and renames it when it is complete and on the disk. */
 async function replace(path: string, admin: AdminListener): Promise<BackupSummary> {
-  const earlier = await readEarlier(path);
+  const now = systemClock.now();
+  const earlier = await readEarlier(path, now);
   const temporary = `${path}.${randomUUID()}.tmp`;
   const file = await open(temporary, 'wx+', OWNER_ONLY).catch(cannotWrite(path));
   removeIfInterrupted(temporary);
@@ -51,7 +53,7 @@ async function replace(path: string, admin: AdminListener): Promise<BackupSummar
       await file.appendFile(piece).catch(cannotWrite(path));
     }
     const summary = await verifyBackup(file, `the response of ${admin.url}`);
-    const loss = earlier && describeLoss(earlier, await holdingsOf(file));
+    const loss = earlier && describeLoss(earlier, await holdingsOf(file, now));
     if (loss !== undefined) {
       throw new Error(
         `${admin.url} lacks ${loss} of the backup in ${path}, so that file was not replaced ` +
@@ -73,7 +75,7 @@ async function replace(path: string, admin: AdminListener): Promise<BackupSummar
  * Returns what the backup at a path holds, or `undefined` if there is none.
  * @throws Error if it has something else than a backup, which must not be overwritten
  */
-async function readEarlier(path: string): Promise<Holdings | undefined> {
+async function readEarlier(path: string, now: number): Promise<Holdings | undefined> {
   const found = await stat(path).catch((error: unknown) =>
     codeOf(error) === 'ENOENT' ? undefined : cannotWrite(path)(error),
   );
@@ -86,7 +88,7 @@ async function readEarlier(path: string): Promise<Holdings | undefined> {
   try {
     const { value: firstLine } = await linesOf(file).next();
     if (parseLine(firstLine)['kind'] !== 'sluice-backup') throw isOther;
-    return await holdingsOf(file);
+    return await holdingsOf(file, now);
   } finally {
     await file.close();
   }
