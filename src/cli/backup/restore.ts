@@ -24,6 +24,8 @@ const BATCH_ENTRIES = 1_000;
 const BATCH_BYTES = 256 * 1024;
 /** Two of the calls wait for the other instances. */
 const TIMEOUT_MS = 120_000;
+/** The exit code of a restore that has skipped entries. Unlike after 1, a repeat does not help. */
+const EXIT_SKIPPED = 3;
 const CONFLICT_HINT =
   'the warnings list these values; if they come from an import or an adjustment that you have ' +
   'repeated after a loss, restore into an empty Sluice instead ' +
@@ -33,23 +35,24 @@ const CONFLICT_HINT =
 export async function restoreCommand(path: string, flags: RestoreFlags): Promise<number> {
   const admin = parseAdminFlag(flags.admin);
   const trafficStopped = flags.trafficStopped === true;
-  let output: string;
+  let summary: BackupSummary;
+  let report: Omit<RestoreReport, 'warnings'>;
   let file: FileHandle | undefined;
   try {
     // One descriptor serves both readings, because a new backup may replace the file meanwhile.
     file = await openFile(path);
-    const summary = await verifyBackup(file, path).catch((error: unknown) => {
+    summary = await verifyBackup(file, path).catch((error: unknown) => {
       throw new Error(`nothing was restored, because ${reasonOf(error)}`, { cause: error });
     });
-    output = describe(summary, await send(file, summary, trafficStopped, admin), trafficStopped);
+    report = await send(file, summary, trafficStopped, admin);
   } catch (error) {
     printError(error);
     return 1;
   } finally {
     await file?.close();
   }
-  await print(output);
-  return 0;
+  await print(describe(summary, report, trafficStopped));
+  return describeSkipped(report.skipped).length > 0 ? EXIT_SKIPPED : 0;
 }
 
 async function openFile(path: string): Promise<FileHandle> {

@@ -75,7 +75,7 @@ it('writes a private file without keys, and restores it only if it is intact', a
     [text.slice(0, text.lastIndexOf('{"kind":"end"')), /nothing was restored, .* is truncated/],
     [text.slice(0, -20), /is truncated/],
     [text.replace('Zürich', 'Basel'), /its checksum differs/],
-    [rewritten(text, (lines) => lines.replace('"version":1', '"version":2')), /has the format 2/],
+    [rewritten(text, (lines) => lines.replace('"version":2', '"version":3')), /has the format 3/],
     ['listen: 8080\n', /is not a backup of Sluice/],
     ['', /is empty/],
   ];
@@ -150,13 +150,37 @@ it('replaces a backup after removals and expiries, but not after a loss', async 
   assert.equal((await replace(expired(31))).code, 0);
 });
 
+it('compares a period that has ended by its sum, and a running period by key', async () => {
+  const file = await writeBackup();
+  const text = readFileSync(file, 'utf8');
+  const withUsage = (end: number, units: Record<string, number>): string => {
+    const period = `monthly:1-${Math.floor(end / 1_000)}`;
+    const set = { kind: 'usage', period, keptUntil: end + 100 * DAY_MS, table: 'units' };
+    const entries = Object.entries(units).map(([name, value]) => ({ ...set, name, value }));
+    const added = entries.map((entry) => `${JSON.stringify(entry)}\n`).join('');
+    return rewritten(text, (lines) => lines + added);
+  };
+  const replace = async (end: number, units: Record<string, number>): Promise<CommandResult> => {
+    writeFileSync(file, withUsage(end, { a: 5, b: 5 }));
+    await using source = await startUpstream((_, response) => response.end(withUsage(end, units)));
+    return await run('backup', file, { adminUrl: source.url });
+  };
+  const [ended, running] = [Date.now() - DAY_MS, Date.now() + DAY_MS];
+
+  assert.equal((await replace(ended, { a: 4, b: 6 })).code, 0);
+  assertFails(await replace(ended, { a: 4, b: 5 }), /lacks 1 usage count of/);
+  assert.equal((await replace(running, { a: 5, b: 6 })).code, 0);
+  assertFails(await replace(running, { a: 4, b: 60 }), /lacks 1 usage count of/);
+});
+
 it('counts and lists the records that an import before the restore has changed', async () => {
   const file = await writeBackup();
   await using target = await start();
   await new Client(target).admin('POST', '/v1/customers', { key: API_KEY, label: 'Basel' });
 
-  const { stdout, stderr } = await run('restore', file, target);
+  const { code, stdout, stderr } = await run('restore', file, target);
 
+  assert.equal(code, 3);
   assert.match(stdout, /^restored 1 quota from .*\nnot restored: 1 record, because the target has/);
   assert.match(stdout, /restore into an empty Sluice/);
   assert.match(stderr, /^sluice: warning: the customer .*"Zürich".* keeps .*"Basel"/);
@@ -172,7 +196,7 @@ it('says what the target cannot hold', async () => {
   await using target = await start({ limits: { monthly: { key: 'ip', rate: '3/1s' } } });
   const { code, stdout } = await run('restore', file, target);
 
-  assert.equal(code, 0);
+  assert.equal(code, 3);
   assert.match(stdout, /^restored 1 record from/);
   assert.match(stdout, /^not restored: 1 usage count, because an instance without Redis/m);
   assert.match(stdout, /^not restored: 1 quota, because .* no limit monthly with the same/m);
