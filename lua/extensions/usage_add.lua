@@ -3,7 +3,7 @@ Adds a batch of units to the usage of keys in one period. Each process numbers i
 number is stored with the units. A batch therefore counts once, however often it is sent.
 
 KEYS[1]  sorted set of key IDs by units. The score of the member `process <name>` is the number of
-         the last batch of that process.
+         the last batch of that process. usage_restore_state.lua describes similar members.
 KEYS[2]  sorted set of the sets that have usage, by their expiry in Unix ms. Its members are
          `<period>`, `estimates <period>`, `models <period>` and `adjusted <period>`. The sets have
          no TTL, see usage-retention.ts.
@@ -25,6 +25,7 @@ ARGV[4]  name of the process
 ARGV[5]  number of the last batch that the process expects to be stored, or 0
 ARGV[6]  number of this batch; it equals ARGV[5] if the process only asks for the stored number
 ARGV[7]  when this batch was created, in Unix ms
+ARGV[8]  number of the batch of this period that the process has created before this one, or 0
 then for each entry, with those of customers first:
          the ID of its key
          its model, or ''
@@ -43,7 +44,7 @@ Reply    [1] the number of the last stored batch. Nothing is added unless that n
 --- @include "mark_lost_usage"
 --- @include "usage_breakdown"
 
-local FIRST_ENTRY_ARGUMENT = 8
+local FIRST_ENTRY_ARGUMENT = 9
 local ARGUMENTS_PER_ENTRY = 5
 local ARGUMENTS_PER_CUSTOMER = 3
 local KEYS_OF_PERIOD = 7
@@ -67,6 +68,7 @@ local process_member = 'process ' .. ARGV[4]
 local expected_batch = tonumber(ARGV[5])
 local batch = tonumber(ARGV[6])
 local created_at = tonumber(ARGV[7])
+local previous_batch = tonumber(ARGV[8])
 local customer_entries = #KEYS - KEYS_OF_PERIOD
 local last_entry_argument = #ARGV - customer_entries * ARGUMENTS_PER_CUSTOMER
 
@@ -149,6 +151,13 @@ local function add_entry(at)
   return total
 end
 
+-- After a loss, a process no longer has its older batches. A restore can add a backup of them.
+local function note_skipped_batches()
+  local member = 'process after ' .. ARGV[4]
+  local has_counted = score_of(usage_key, member) ~= expected_batch
+  redis.call('ZADD', usage_key, has_counted and -1 or previous_batch, member)
+end
+
 -- Returns the units of the key of each entry, after that entry.
 local function add_totals()
   if redis.call('ZCARD', usage_key) == 0 then
@@ -156,6 +165,7 @@ local function add_totals()
     -- Without the numbers of their batches, processes repeat what these sets already contain.
     redis.call('DEL', estimates_key)
     redis.call('DEL', models_key)
+    redis.call('ZADD', usage_key, now, 'process set began')
   end
 
   local totals = {}
@@ -164,6 +174,9 @@ local function add_totals()
   end
 
   redis.call('ZADD', usage_key, batch, process_member)
+  if previous_batch > expected_batch then
+    note_skipped_batches()
+  end
   keep_set(usage_key, period)
   keep_set(estimates_key, 'estimates ' .. period)
   keep_set(models_key, 'models ' .. period)
@@ -255,6 +268,7 @@ if stored_batch ~= batch then
   -- The totals and the number of the batch come first, so that no later error can harm them.
   totals = add_totals()
   if customer_entries > 0 and has_room_for_breakdowns() then
+    note_breakdowns(usage_key)
     for n = 1, customer_entries do
       add_to_breakdown(n)
     end

@@ -21,3 +21,9 @@ local function has_room_for_breakdowns()
   local max = tonumber(string.match(text, 'maxmemory:(%d+)') or 0)
   return max == 0 or used <= max * MAX_MEMORY_SHARE
 end
+
+-- Notes in the units of a period that its keys may have breakdowns. Otherwise, a backup would have
+-- to look for one for each key of each period.
+local function note_breakdowns(units_key)
+  redis.call('ZADD', units_key, 1, 'process set breakdowns')
+end

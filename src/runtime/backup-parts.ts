@@ -29,7 +29,7 @@ export function backupPartsOf(limiter: InstanceLimiter, clock: Clock): readonly 
     clock,
     limitNames: () => limiter.calendarLimits,
     limitNamed: (name) => limiter.limits.limitNamed(name),
-    adjustments: usage,
+    usage,
     keysOf: (limit) => distinct(keysOf(limit, limiter, usage, clock)),
   });
   const lastUses = limiter.lastUses && lastUsesBackup(limiter.lastUses);

@@ -79,7 +79,10 @@ async function useAndBackUp(directory: string): Promise<UsageList & { customers:
   for (const key of API_KEYS) await sluice.spend('/', key, 1);
 
   const output = await run('sluice backup', gateway, directory);
-  assert.match(output, /^saved 1,208 records, 6 usage counts and 6 quotas to sluice\.backup$/m);
+  assert.match(
+    output,
+    /^saved 1,208 records, 6 usage counts, 6 breakdowns, 6 last uses and 6 quotas to sluice\.backup$/m,
+  );
   return { ...(await readUsage(gateway)), customers: await listCustomers(gateway) };
 }
 

@@ -41,6 +41,30 @@ const UsageEntry = Type.Object({
   value: Type.Number(),
 });
 
+const BreakdownEntry = Type.Object({
+  kind: Type.Literal('breakdown'),
+  period: PeriodName,
+  keptUntil: Time,
+  key: Word,
+  /** The scores by member, as `usage_breakdown.lua` describes them. */
+  parts: Type.Record(Type.String(), Type.Number({ minimum: 0 })),
+});
+
+/** One page of the processes whose units a period has. `period-backup.ts` explains the purpose. */
+const BatchesEntry = Type.Object({
+  kind: Type.Literal('batches'),
+  period: PeriodName,
+  keptUntil: Time,
+  /** It is the same in all backups of a period between two losses. */
+  source: Time,
+  /** Whether the period also has units of other processes, such as from a backup of version 1. */
+  hasUnknownUnits: Type.Boolean(),
+  page: Type.Integer({ minimum: 1 }),
+  pages: Type.Integer({ minimum: 1 }),
+  /** The number of the last batch, by the name of its process. */
+  last: Type.Record(Type.String(), Type.Integer({ minimum: 1 })),
+});
+
 const AdjustmentEntry = Type.Object({
   kind: Type.Literal('adjustment'),
   period: PeriodName,
@@ -79,6 +103,8 @@ const QuotaEntry = Type.Object({
 export const BackupEntrySchema = Type.Union([
   RecordEntry,
   UsageEntry,
+  BreakdownEntry,
+  BatchesEntry,
   QuotaEntry,
   AdjustmentEntry,
   CountedSinceEntry,

@@ -5,7 +5,10 @@
  */
 
 /** A new kind of entry, or a new meaning of a field, needs a new version. */
-export const BACKUP_VERSION = 1;
+export const BACKUP_VERSION = 2;
+
+/** The versions that a restore reads. */
+export const READABLE_VERSIONS = [1, BACKUP_VERSION] as const;
 
 /** The hash function of the checksum. */
 export const CHECKSUM = 'sha256';

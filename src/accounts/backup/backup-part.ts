@@ -1,9 +1,11 @@
 /** The contract between a backup and the kinds of data that it contains. */
 import type { BackupEntry } from './backup-entries.ts';
-import type { RestoreReport, Skipped } from './restore-report.ts';
+import type { Dropped, RestoreReport, Skipped } from './restore-report.ts';
 
 /** What an operator's restore is about. */
 export interface Restore {
+  /** The version of the backup's format. */
+  readonly version: number;
   /** When the backup was started, in Unix milliseconds. */
   readonly createdAt: number;
   /** Whether the operator states that no request was served since then. */
@@ -37,6 +39,16 @@ export function sumSkipped(skipped: readonly Skipped[]): Skipped[] {
   for (const { kind, reason, count } of skipped) {
     const id = `${kind} ${reason}`;
     sums.set(id, { kind, reason, count: count + (sums.get(id)?.count ?? 0) });
+  }
+  return [...sums.values()];
+}
+
+/** Adds up the units of the same period. */
+export function sumDropped(dropped: readonly Dropped[]): Dropped[] {
+  const sums = new Map<string, Dropped>();
+  for (const each of dropped) {
+    const id = `${each.limit} ${each.currency} ${each.from} ${each.to}`;
+    sums.set(id, { ...each, units: each.units + (sums.get(id)?.units ?? 0) });
   }
   return [...sums.values()];
 }

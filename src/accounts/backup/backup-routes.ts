@@ -15,9 +15,9 @@ import { requireLatestRecords } from '../writes/latest-records.ts';
 import type { BackupEntry } from './backup-entries.ts';
 import { BackupEntrySchema } from './backup-entries.ts';
 import type { BackupHeader, BackupTrailer } from './backup-format.ts';
-import { BACKUP_VERSION, CHECKSUM } from './backup-format.ts';
+import { BACKUP_VERSION, CHECKSUM, READABLE_VERSIONS } from './backup-format.ts';
 import type { BackupPart, Restore } from './backup-part.ts';
-import { sumSkipped } from './backup-part.ts';
+import { sumDropped, sumSkipped } from './backup-part.ts';
 import type { RestoreReport } from './restore-report.ts';
 import { RestoreReportSchema } from './restore-report.ts';
 
@@ -40,14 +40,16 @@ const LOST_DURING_RESTORE: Problem = {
 
 const RestoreBody = Type.Object(
   {
-    version: Type.Literal(BACKUP_VERSION, { description: 'From the first line of the backup.' }),
+    version: Type.Enum(READABLE_VERSIONS, { description: 'From the first line of the backup.' }),
     createdAt: Type.String({
       format: 'date-time',
       description: 'From the first line of the backup.',
     }),
     entries: Type.Array(BackupEntrySchema, {
       maxItems: MAX_BATCH_ENTRIES,
-      description: 'The next lines of the backup, in their order.',
+      description:
+        'The next lines of the backup, in their order, except that all lines of the kind ' +
+        '`batches` must directly follow the line of the kind `countedSince`.',
     }),
     startedAt: Type.Optional(
       Type.Number({
@@ -120,7 +122,7 @@ export function backupRoutes(app: AdminApp, deps: BackupRoutesDeps): void {
     },
     async ({ body, by }) => {
       const { createdAt, startedAt, entries, isLast = false, trafficStopped = false } = body;
-      const restore = { createdAt: Date.parse(createdAt), trafficStopped };
+      const restore = { version: body.version, createdAt: Date.parse(createdAt), trafficStopped };
       if (Number.isNaN(restore.createdAt)) {
         const hint = 'copy it from the first line of the backup';
         throw new ProblemError({ status: 400, detail: 'createdAt is not a valid time', hint });
@@ -132,7 +134,13 @@ export function backupRoutes(app: AdminApp, deps: BackupRoutesDeps): void {
         throw new ProblemError(LOST_DURING_RESTORE);
       }
 
-      const fields = { by, createdAt, entries: entries.length, gap: report.gap };
+      const fields = {
+        by,
+        createdAt,
+        entries: entries.length,
+        gap: report.gap,
+        dropped: report.dropped,
+      };
       deps.logger.info(fields, isLast ? 'restore finished' : 'restore: batch merged');
       return report;
     },
@@ -196,9 +204,11 @@ async function restoreBatch(
 
   const startedAt = reports.find((report) => report.startedAt !== undefined)?.startedAt;
   const gap = reports.findLast((report) => report.gap !== undefined)?.gap;
+  const dropped = sumDropped(reports.flatMap((report) => report.dropped ?? []));
   return {
     skipped: sumSkipped(reports.flatMap(({ skipped = [] }) => skipped)),
     warnings: reports.flatMap(({ warnings = [] }) => warnings),
+    ...(dropped.length > 0 && { dropped }),
     ...(startedAt !== undefined && { startedAt }),
     ...(gap !== undefined && { gap }),
   };

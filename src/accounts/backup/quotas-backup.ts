@@ -9,7 +9,7 @@ import { parseTotal } from '../../limiter/plans/usage-periods.ts';
 import type { CounterWithState } from '../../sharing/strategy.ts';
 import type { BackupEntry, EntryOf } from './backup-entries.ts';
 import { entriesOf } from './backup-entries.ts';
-import type { BackupPart } from './backup-part.ts';
+import type { BackupPart, Restore } from './backup-part.ts';
 import type { RestoreReport, Skipped } from './restore-report.ts';
 
 /** What {@link QuotasBackup} depends on. */
@@ -23,10 +23,16 @@ export interface QuotasBackupOptions {
    * An ID can appear twice.
    */
   keysOf(limit: Limit): AsyncIterable<readonly string[]>;
-  /** Reads the sum of the adjustments of each key in a period. Only Redis has adjustments. */
-  readonly adjustments:
-    | { adjustedUnits(period: string, keys: readonly string[]): Promise<number[]> }
-    | undefined;
+  /** Only Redis stores usage. */
+  readonly usage: StoredUsage | undefined;
+}
+
+/** Reads one number for each of some keys in a period. */
+interface StoredUsage {
+  /** Reads the sums of their adjustments. */
+  adjustedUnits(period: string, keys: readonly string[]): Promise<number[]>;
+  /** Reads the units that the target has counted, and that the backup provably lacks. */
+  addedUnits(period: string, keys: readonly string[], restore: Restore): Promise<number[]>;
 }
 
 /** The counter of one calendar rate of a key. */
@@ -47,7 +53,8 @@ const NO_LIMIT = 2 ** 52;
 
 /**
  * A restore raises a counter to the saved count, as `counter-mover.ts` does. That would undo a
- * later credit, so it first corrects the saved count by the adjustments since the backup.
+ * later credit, so it first corrects the saved count by the adjustments since the backup. It also
+ * adds the units that the restore of the usage has added, so that the quota agrees with the bill.
  */
 export class QuotasBackup implements BackupPart {
   readonly kinds = ['quota'] as const;
@@ -84,14 +91,22 @@ export class QuotasBackup implements BackupPart {
   }
 
   /** Resolves with the sum of the adjustments by counter. */
-  async #adjustedUnitsOf(quotas: readonly Quota[]): Promise<Map<string, number>> {
-    const { adjustments } = this.#options;
+  #adjustedUnitsOf(quotas: readonly Quota[]): Promise<Map<string, number>> {
+    return this.#unitsOf(quotas, (usage, period, keys) => usage.adjustedUnits(period, keys));
+  }
+
+  /** Resolves with a number from the stored usage, by counter. */
+  async #unitsOf(
+    quotas: readonly Quota[],
+    read: (usage: StoredUsage, period: string, keys: string[]) => Promise<number[]>,
+  ): Promise<Map<string, number>> {
+    const { usage } = this.#options;
     const sums = new Map<string, number>();
     for (const [period, ofPeriod] of Map.groupBy(quotas, (quota) => quota.period)) {
-      if (period === undefined || adjustments === undefined) continue;
+      if (period === undefined || usage === undefined) continue;
 
       const keys = ofPeriod.map(({ counter }) => keyOfCounter(counter));
-      const units = await adjustments.adjustedUnits(period, keys);
+      const units = await read(usage, period, keys);
       for (const [i, { counter }] of ofPeriod.entries()) sums.set(counter, units[i] ?? 0);
     }
     return sums;
@@ -111,14 +126,17 @@ export class QuotasBackup implements BackupPart {
     return { kind: 'quota', limit: name, counter, end, used: NO_LIMIT - remaining };
   }
 
-  async restore(entries: readonly BackupEntry[]): Promise<Partial<RestoreReport>> {
+  async restore(
+    entries: readonly BackupEntry[],
+    restore: Restore,
+  ): Promise<Partial<RestoreReport>> {
     const { clock, limitNamed } = this.#options;
     const skipped: Skipped[] = [];
     // A period that has ended has nothing left to limit.
     const running = entriesOf('quota', entries).filter(({ end }) => end > clock.now());
     for (const [name, saved] of Map.groupBy(running, ({ limit }) => limit)) {
       const limit = limitNamed(name);
-      const restored = limit === undefined ? 0 : await this.#restoreLimit(limit, saved);
+      const restored = limit === undefined ? 0 : await this.#restoreLimit(limit, saved, restore);
       if (restored === saved.length) continue;
 
       const reason = `the configuration has no limit ${name} with the same calendar rate`;
@@ -128,7 +146,11 @@ export class QuotasBackup implements BackupPart {
   }
 
   /** Resolves with the number of counters for which the limit has a rate. */
-  async #restoreLimit(limit: Limit, saved: readonly EntryOf<'quota'>[]): Promise<number> {
+  async #restoreLimit(
+    limit: Limit,
+    saved: readonly EntryOf<'quota'>[],
+    restore: Restore,
+  ): Promise<number> {
     let restored = 0;
     for await (const page of yieldingPages(this.#options.clock, saved, QUOTAS_PER_WRITE)) {
       const quotas = page.flatMap((entry) =>
@@ -137,9 +159,12 @@ export class QuotasBackup implements BackupPart {
           .map((quota) => ({ ...quota, entry })),
       );
       const adjustedNow = await this.#adjustedUnitsOf(quotas);
+      const added = await this.#unitsOf(quotas, (usage, period, keys) =>
+        usage.addedUnits(period, keys, restore),
+      );
       const counters = quotas.map(({ counter, policy, entry: { end, used, adjusted = 0 } }) => {
-        const isSamePeriod = end === policy.end;
-        const since = isSamePeriod ? (adjustedNow.get(counter) ?? adjusted) - adjusted : 0;
+        const adjustedSince = (adjustedNow.get(counter) ?? adjusted) - adjusted;
+        const since = end === policy.end ? adjustedSince + (added.get(counter) ?? 0) : 0;
         return { counter, policy, state: { end, count: Math.max(0, used + since) } };
       });
       const left = await raise(limit, await raise(limit, counters));

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import type { FileHandle } from 'node:fs/promises';
 import type { BackupEntry } from '../../accounts/backup/backup-entries.ts';
 import type { BackupHeader, BackupTrailer } from '../../accounts/backup/backup-format.ts';
-import { BACKUP_VERSION, CHECKSUM } from '../../accounts/backup/backup-format.ts';
+import { CHECKSUM, READABLE_VERSIONS } from '../../accounts/backup/backup-format.ts';
 import { plural } from '../../base/text/plural.ts';
 
 /** What the first and the last line of an intact backup say. */
@@ -18,6 +18,7 @@ const NEWLINE = 0x0a;
 const NOUNS: Partial<Record<BackupEntry['kind'], readonly [one: string, many: string]>> = {
   record: ['record', 'records'],
   usage: ['usage count', 'usage counts'],
+  breakdown: ['breakdown', 'breakdowns'],
   adjustment: ['adjustment', 'adjustments'],
   mark: ['usage mark', 'usage marks'],
   label: ['label of an expired customer', 'labels of expired customers'],
@@ -84,7 +85,7 @@ function readHeader(line: Buffer, name: string): BackupHeader {
       `${name} is not a backup of Sluice (use a file that sluice backup has written)`,
     );
   }
-  if (header['version'] !== BACKUP_VERSION) {
+  if (!READABLE_VERSIONS.some((version) => version === header['version'])) {
     throw new Error(
       `${name} has the format ${header['version']}, which this version cannot read ` +
         `(use Sluice ${header['writtenBy']} or later)`,

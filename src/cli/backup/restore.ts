@@ -1,11 +1,12 @@
 /** `sluice restore`: merges a backup into a running instance. */
 import type { FileHandle } from 'node:fs/promises';
 import { open } from 'node:fs/promises';
-import { sumSkipped } from '../../accounts/backup/backup-part.ts';
-import type { RestoreReport, Skipped } from '../../accounts/backup/restore-report.ts';
+import { sumDropped, sumSkipped } from '../../accounts/backup/backup-part.ts';
+import type { Dropped, RestoreReport, Skipped } from '../../accounts/backup/restore-report.ts';
 import { TARGET_DIFFERS } from '../../accounts/backup/restore-report.ts';
 import { reasonOf } from '../../base/errors.ts';
 import { printable } from '../../base/text/printable.ts';
+import { formatUnits } from '../../extensions/usage/adjustment-units.ts';
 import { callAdmin } from '../client/admin-client.ts';
 import type { AdminListener } from '../client/admin-listener.ts';
 import { parseAdminFlag } from '../client/admin-listener.ts';
@@ -17,6 +18,12 @@ import { describeEntries, linesOf, parseLine, verifyBackup } from './backup-file
 /** The flags of `sluice restore`. */
 export interface RestoreFlags extends BackupFlags {
   readonly trafficStopped?: boolean;
+}
+
+/** The object in a line of a backup, and the length of that line in bytes. */
+interface Line {
+  readonly entry: Readonly<Record<string, unknown>>;
+  readonly length: number;
 }
 
 /** An instance parses and checks a batch of this size in a few milliseconds. */
@@ -83,11 +90,35 @@ async function send(
     });
     hasBegun = true;
 
-    const { warnings, skipped, ...rest } = response as RestoreReport;
+    const { warnings, skipped, dropped = [], ...rest } = response as RestoreReport;
     for (const warning of warnings) printError(`warning: ${warning}`);
-    total = { ...total, ...rest, skipped: sumSkipped([...total.skipped, ...skipped]) };
+    total = {
+      ...total,
+      ...rest,
+      skipped: sumSkipped([...total.skipped, ...skipped]),
+      dropped: sumDropped([...(total.dropped ?? []), ...dropped]),
+    };
   }
   return total;
+}
+
+/**
+ * Yields the lines of a verified file in the order of a restore. A backup can only name the batches
+ * of a period after it has read its usage, but a restore needs them before that usage.
+ */
+async function* inRestoreOrder(file: FileHandle): AsyncGenerator<Line> {
+  for await (const line of parsedLinesOf(file)) {
+    if (line.entry['kind'] !== 'batches') yield line;
+    if (line.entry['kind'] !== 'countedSince') continue;
+
+    for await (const later of parsedLinesOf(file)) {
+      if (later.entry['kind'] === 'batches') yield later;
+    }
+  }
+}
+
+async function* parsedLinesOf(file: FileHandle): AsyncGenerator<Line> {
+  for await (const line of linesOf(file)) yield { entry: parseLine(line), length: line.length };
 }
 
 /** Yields the entries of a verified file. */
@@ -96,13 +127,12 @@ async function* batchesOf(
 ): AsyncGenerator<{ readonly entries: readonly object[]; readonly isLast: boolean }> {
   let entries: object[] = [];
   let bytes = 0;
-  for await (const line of linesOf(file)) {
-    const entry = parseLine(line);
+  for await (const { entry, length } of inRestoreOrder(file)) {
     if (entry['kind'] === 'sluice-backup') continue;
     if (entry['kind'] === 'end') return yield { entries, isLast: true };
 
     entries.push(entry);
-    bytes += line.length;
+    bytes += length;
     if (entries.length < BATCH_ENTRIES && bytes < BATCH_BYTES) continue;
     yield { entries, isLast: false };
     entries = [];
@@ -113,7 +143,7 @@ async function* batchesOf(
 
 function describe(
   { entries, createdAt }: BackupSummary,
-  { skipped, gap }: Omit<RestoreReport, 'warnings'>,
+  { skipped, dropped = [], gap }: Omit<RestoreReport, 'warnings'>,
   trafficStopped: boolean,
 ): string {
   const restored = { ...entries };
@@ -124,6 +154,7 @@ function describe(
     ...describeSkipped(skipped),
   ];
   if (skipped.some(({ reason }) => reason === TARGET_DIFFERS)) lines.push(CONFLICT_HINT);
+  lines.push(...dropped.map(describeDropped));
   lines.push('other instances load the records within a few seconds');
   if (gap !== undefined) {
     const cause = trafficStopped ? ', because the target has counted requests of its own' : '';
@@ -135,6 +166,14 @@ function describe(
       'be used up again',
   );
   return lines.map((line) => `${printable(line)}\n`).join('');
+}
+
+function describeDropped({ limit, from, to, units, currency }: Dropped): string {
+  return (
+    `up to ${formatUnits(units, currency !== undefined)} of ${limit} from ${from} to ${to} may ` +
+    'have been dropped: the backup and the target may share units, so each key has got the ' +
+    'higher count (check the access log, and add missing units with sluice usage adjust)'
+  );
 }
 
 function describeSkipped(skipped: readonly Skipped[]): string[] {

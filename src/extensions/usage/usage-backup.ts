@@ -13,26 +13,17 @@ import { loadScript } from '../../redis/lua-script.ts';
 import type { Adjustment } from './adjustment-ledger.ts';
 import { totalNamed } from './adjustment-ledger.ts';
 import { formatUnits } from './adjustment-units.ts';
+import { isProcess, PeriodBackup } from './period-backup.ts';
 import type { RedisUsage } from './redis-usage.ts';
 import { periodOf } from './redis-usage.ts';
-import { scanGrowingSet, scanSet } from './set-scan.ts';
+import { scanSet } from './set-scan.ts';
+import { hasCountedUnits, readBatches } from './stored-batches.ts';
 import { inUtc } from './usage-list.ts';
 import type { UsageOptions } from './usage-losses.ts';
-import {
-  ADJUSTED_PREFIX,
-  LABEL_PREFIX,
-  PROCESS_PREFIX,
-  redisKeyOf,
-  USAGE_LIFETIME_MS,
-} from './usage-tables.ts';
+import { ADJUSTED_PREFIX, LABEL_PREFIX, USAGE_LIFETIME_MS } from './usage-tables.ts';
 
 type BackupOptions = Pick<UsageOptions, 'clock' | 'runner' | 'keys'>;
-type Table = EntryOf<'usage'>['table'];
 
-/** The units are read last, so that traffic cannot make the other tables exceed them. */
-const TABLES: readonly Table[] = ['models', 'estimates', 'units'];
-/** Shows that a set has restored units. The name of a real process is hexadecimal. */
-const RESTORE_MEMBER = `${PROCESS_PREFIX}restore`;
 /** This many entries block Redis for about a millisecond. */
 const ENTRIES_PER_CALL = 250;
 /** A weekly quota can outlast the month of its usage by a week, plus a change of the clocks. */
@@ -41,20 +32,27 @@ const LONGEST_WEEK_MS = 8 * DAY_MS;
 const FINISHED = 0;
 
 /**
- * A restore raises each count to the saved count. If Redis was emptied and has counted again, the
- * maximum lacks the new units, so the mark of the gap lasts until the restore has ended.
- *
- * The numbers of batches are not saved: they belong to running processes, which would skip or
- * repeat units if a restore changed them.
+ * {@link PeriodBackup} merges the counts. The units between the backup and a loss stay lost, so the
+ * mark of the gap lasts until the restore has ended.
  */
 export class UsageBackup implements BackupPart {
-  readonly kinds = ['countedSince', 'mark', 'usage', 'adjustment', 'label'] as const;
+  readonly kinds = [
+    'countedSince',
+    'mark',
+    'batches',
+    'breakdown',
+    'usage',
+    'adjustment',
+    'label',
+  ] as const;
   readonly #options: BackupOptions;
   readonly #usage: RedisUsage;
+  readonly #periods: PeriodBackup;
 
   constructor(usage: RedisUsage, options: BackupOptions) {
     this.#usage = usage;
     this.#options = options;
+    this.#periods = new PeriodBackup(options);
   }
 
   async *save(createdAt: number): AsyncGenerator<BackupEntry[]> {
@@ -71,9 +69,8 @@ export class UsageBackup implements BackupPart {
     const listed = await this.#listedSets();
     for (const [period, keptUntil] of listed) {
       if (period.includes(' ')) continue;
-      for (const table of TABLES.filter((each) => listed.has(listedName(each, period)))) {
-        yield* this.#saveTable({ kind: 'usage', period, keptUntil, table });
-      }
+      const hasEviction = yield* this.#periods.save({ period, keptUntil }, listed, createdAt);
+      if (hasEviction) yield [this.#evictionMarkOf(period)];
     }
     yield* this.#saveAdjustments([...listed.keys()]);
     yield* this.#saveLabels();
@@ -111,6 +108,11 @@ export class UsageBackup implements BackupPart {
     return (scores as unknown[]).map(Number);
   }
 
+  /** Resolves with the units of each of these keys that a restore has added to the saved units. */
+  addedUnits(period: string, keyIds: readonly string[], restore: Restore): Promise<number[]> {
+    return this.#periods.addedUnits(period, keyIds, restore);
+  }
+
   /** Returns until when each set is kept, by its name in the list of all sets. */
   async #listedSets(): Promise<Map<string, number>> {
     const { runner, keys, clock } = this.#options;
@@ -119,19 +121,6 @@ export class UsageBackup implements BackupPart {
       for (const { member, score } of entries) if (score > clock.now()) listed.set(member, score);
     }
     return listed;
-  }
-
-  async *#saveTable(set: Omit<EntryOf<'usage'>, 'name' | 'value'>): AsyncGenerator<BackupEntry[]> {
-    const { runner, keys } = this.#options;
-    const redisKey = redisKeyOf(listedName(set.table, set.period), keys);
-    let isEvicted = true;
-    for await (const entries of scanGrowingSet(runner, redisKey)) {
-      isEvicted &&= entries.length === 0;
-      yield entries
-        .filter(({ member }) => !isProcess(member))
-        .map(({ member, score }) => ({ ...set, name: member, value: score }));
-    }
-    if (isEvicted) yield [this.#evictionMarkOf(set.period)];
   }
 
   /** A restore calculates the sums of the adjustments from the ledger, so they are not saved. */
@@ -207,21 +196,21 @@ export class UsageBackup implements BackupPart {
     }
     const isKept = ({ keptUntil }: { keptUntil: number }): boolean => keptUntil > clock.now();
     const usage = entriesOf('usage', entries).filter(isKept);
-    await this.#restoreUsage(usage);
+    const { skipped, dropped } = await this.#periods.restore(entries, restore);
     await this.#restoreLabels(entriesOf('label', entries).filter(isKept));
     const adjustments = entriesOf('adjustment', entries);
     const warnings = await this.#restoreAdjustments(adjustments, restore);
-    const skipped = warnings.map(() => ({ kind: 'adjustment', reason: TARGET_DIFFERS, count: 1 }));
+    skipped.push(...warnings.map(() => ({ kind: 'adjustment', reason: TARGET_DIFFERS, count: 1 })));
 
     await this.#usage.losses.watchChanges([...usage, ...adjustments].map(({ period }) => period));
-    return { ...start, warnings, skipped };
+    return { ...start, warnings, skipped, dropped };
   }
 
   /** Prepares for the first usage, and resolves with the time from which a loss would undo it. */
   async #start(countedSince: number, restore: Restore): Promise<number> {
     const { clock } = this.#options;
-    // Processes that have survived a loss send their recent batches again. After the restore,
-    // these would add units that the backup already contains.
+    // Processes that have survived a loss send their recent batches again. After the restore of
+    // a backup that names no batches, these would add units that the backup already contains.
     await sleep(clock, this.#usage.settlingMs);
     await this.#usage.completeness();
 
@@ -289,10 +278,7 @@ export class UsageBackup implements BackupPart {
     for (const period of (await this.#listedSets()).keys()) {
       if (period.includes(' ') || periodOf(period).end <= time) continue;
 
-      for await (const { entries } of scanSet(runner, keys.usage(period))) {
-        // Only a real process has the number of a batch.
-        if (entries.some(({ member, score }) => isProcess(member) && score > 0)) return true;
-      }
+      if (hasCountedUnits(await readBatches(runner, keys.usage(period)))) return true;
     }
     return false;
   }
@@ -301,23 +287,6 @@ export class UsageBackup implements BackupPart {
     const { usageLosses, usageSince } = this.#options.keys;
     const args = [countedSince, ...marks.flatMap(({ loss, noticedAt }) => [loss, noticedAt])];
     await this.#run(loadScript('usage_restore_marks'), [usageLosses, usageSince], args);
-  }
-
-  async #restoreUsage(entries: readonly EntryOf<'usage'>[]): Promise<void> {
-    const { keys, clock } = this.#options;
-    const sets = Map.groupBy(entries, ({ table, period }) => listedName(table, period));
-    for (const [listedAs, ofSet] of sets) {
-      for (const page of pagesOf(ofSet, ENTRIES_PER_CALL)) {
-        const [{ period, keptUntil }] = page as [EntryOf<'usage'>];
-        const now = Math.floor(clock.now());
-        const values = page.flatMap(({ name, value }) => [name, value]);
-        await this.#run(
-          loadScript('usage_restore'),
-          [redisKeyOf(listedAs, keys), keys.usage(period), keys.usagePeriods, keys.usageLosses],
-          [listedAs, period, keptUntil, now, RESTORE_MEMBER, ...values],
-        );
-      }
-    }
   }
 
   async #restoreLabels(entries: readonly EntryOf<'label'>[]): Promise<void> {
@@ -352,13 +321,4 @@ function describeConflict(inBackup: Adjustment, stored: Adjustment): string {
     `${valuesOf(inBackup)} in the backup, but the target keeps ${valuesOf(stored)} (the usage ` +
     'is marked as incomplete; correct it with sluice usage adjust, and then acknowledge it)'
   );
-}
-
-/** Returns the name of a table in the list of all sets. */
-function listedName(table: Table, period: string): string {
-  return table === 'units' ? period : `${table} ${period}`;
-}
-
-function isProcess(member: string): boolean {
-  return member.startsWith(PROCESS_PREFIX);
 }

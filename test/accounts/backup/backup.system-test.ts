@@ -88,7 +88,7 @@ async function unitsOf(instance: Instance): Promise<Record<string, number>> {
 }
 
 describe('a restore', { concurrency: true }, () => {
-  it('keeps later changes, takes the higher count, and names a lost revocation', async () => {
+  it('keeps later changes, adds the counts, and names a lost revocation', async () => {
     await using redis = await startRedis();
     await using source = await startOn(redis, 'source');
     await register(source, 'kept', 'busy', 'revoked-later', 'removed', 'imported-again');
@@ -111,11 +111,11 @@ describe('a restore', { concurrency: true }, () => {
     assert.match(String(warnings[0]), /^a later change has replaced a revocation .* customer /);
     assert.match(String(warnings[1]), /has {"label":"revoked-later"}, .* keeps its removal/);
     assert.equal(gap?.from, backup.createdAt, 'the target has counted, so there is a gap');
-    assert.deepEqual(await unitsOf(target), { kept: 3, busy: 2 });
+    assert.deepEqual(await unitsOf(target), { kept: 3, busy: 3 });
     assert.equal(await target.sluice.send('/', 'removed'), 401);
     assert.equal(await target.sluice.send('/', 'revoked-later'), 401);
     await target.sluice.assertLeft('/', 'kept', 2);
-    await target.sluice.assertLeft('/', 'busy', 3);
+    await target.sluice.assertLeft('/', 'busy', 2);
     await eventually('new units are added', async () => (await unitsOf(target))['kept'] === 5);
   });
 

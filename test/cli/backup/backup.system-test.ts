@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { json } from 'node:stream/consumers';
 import { it } from 'node:test';
 import { DAY_MS } from '../../../src/base/units.ts';
 import type { RunningApp } from '../../support/instances/app.ts';
@@ -200,6 +201,34 @@ it('says what the target cannot hold', async () => {
   assert.match(stdout, /^restored 1 record from/);
   assert.match(stdout, /^not restored: 1 usage count, because an instance without Redis/m);
   assert.match(stdout, /^not restored: 1 quota, because .* no limit monthly with the same/m);
+});
+
+it('sends the batches before the usage, and adds up what may have been dropped', async () => {
+  const file = await writeBackup();
+  const added = ['countedSince', ...Array(1_000).fill('usage'), 'batches'];
+  const lines = added.map((kind) => `${JSON.stringify({ kind })}\n`).join('');
+  writeFileSync(
+    file,
+    rewritten(readFileSync(file, 'utf8'), (text) => text + lines),
+  );
+
+  const kinds: string[] = [];
+  const period = { limit: 'monthly', from: 'FROM', to: 'TO' };
+  const dropped = [
+    { ...period, units: 30 },
+    { ...period, units: 750_000, currency: 'USD' },
+  ];
+  await using target = await startUpstream(async (request, response) => {
+    const { entries } = (await json(request)) as { entries: { kind: string }[] };
+    kinds.push(...entries.map(({ kind }) => kind));
+    response.end(JSON.stringify({ skipped: [], warnings: [], dropped }));
+  });
+  const { code, stdout } = await run('restore', file, { adminUrl: target.url });
+
+  assert.deepEqual(kinds.slice(2), ['countedSince', 'batches', ...Array(1_000).fill('usage')]);
+  assert.equal(code, 0);
+  assert.match(stdout, /^up to 60 units of monthly from FROM to TO may have been dropped/m);
+  assert.match(stdout, /^up to \$1\.50 of monthly /m);
 });
 
 it('restores into an instance with workers', async () => {

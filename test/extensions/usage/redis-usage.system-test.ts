@@ -185,7 +185,7 @@ test('no key is missing if some are used while all are read', async () => {
       const keys = redisKeys('team');
       const scriptKeys = [keys.usage(TOTAL), keys.usagePeriods, keys.usageLosses, ...'emat'];
       const entry = ['key-0', '', 9_000, 0, 0];
-      data.run(loadScript('usage_add'), scriptKeys, [TOTAL, 0, 60_000, 'b', 0, 1, 0, ...entry]);
+      data.run(loadScript('usage_add'), scriptKeys, [TOTAL, 0, 60_000, 'b', 0, 1, 0, 0, ...entry]);
     }
     return undefined;
   });

@@ -58,3 +58,10 @@ export async function readUsage(
   }
   return rows;
 }
+
+/** Returns the items of all pages. */
+export async function itemsOf<Item>(pages: AsyncIterable<readonly Item[]>): Promise<Item[]> {
+  const items: Item[] = [];
+  for await (const page of pages) items.push(...page);
+  return items;
+}

@@ -115,6 +115,28 @@ const TOKENS = withUsage(
   },
 );
 
+const BREAKDOWN = withUsage(
+  {
+    name: 'usage-breakdown',
+    limits: { explained: { key, rate: '100000/1mo', cost: 'llm-tokens' } },
+    async write(sluice) {
+      await sluice.admin('PUT', '/v1/customers/explained', { label: 'Explained' });
+      await sluice.spend('/explained/v1/chat/completions', 'explained', 2, chat('large'));
+      await sluice.spend('/explained/v1/chat/completions', 'explained', 1, chat('silent'));
+    },
+  },
+  async (sluice) => {
+    const parts = { day: '2026-06-25', plan: '(default)' };
+    for (const [by, name] of Object.entries(parts)) {
+      const list = readUsage(sluice, 'explained', `&by=${by}`);
+      await assertRows(list, [{ [by]: name, units: 220, ...ESTIMATE }]);
+    }
+    await assertRows(readUsage(sluice, 'explained', '&by=customer'), [
+      { customerLabel: 'Explained', units: 220, ...ESTIMATE },
+    ]);
+  },
+);
+
 const PRICES = [{ model: 'large', input: '$10', output: '$50' }];
 
 /** Two calls of $0.0015 each. */
@@ -285,6 +307,7 @@ export const USAGE_IN_BACKUP: readonly Content[] = [
   MONTHLY_USAGE,
   CALENDARS,
   TOKENS,
+  BREAKDOWN,
   MONEY,
   ADJUSTMENT,
 ];
