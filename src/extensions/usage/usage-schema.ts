@@ -18,7 +18,8 @@ export const GapFields = Type.Object({
 export const OTHER = '(other)';
 
 function partName(meaning: string, by: string) {
-  const description = `${meaning}, or \`${OTHER}\` in the last row of a key. Only with \`by=${by}\`.`;
+  const values = `${meaning}, or \`${OTHER}\` in the last row of a key.`;
+  const description = `${values} Only with \`by=${by}\`.`;
   return Type.Optional(Type.String({ description }));
 }
 

@@ -72,7 +72,7 @@ describe('a team', () => {
     await hasTeam(clientOf(later));
   });
 
-  it('keeps its month after a loss of usage, unless it has no key', async () => {
+  it('keeps its month after a loss of usage, unless it has used nothing', async () => {
     await using redis = await startRedis();
     await using app = await startInProcess({
       ...SHOP,
@@ -88,9 +88,10 @@ describe('a team', () => {
     const keys = (await redis.cli('KEYS', '*')).trim().split('\n');
     await redis.cli('DEL', ...keys.filter((key) => !key.includes('record')));
     await eventually('the month is marked', async () => /"incomplete/.test(await usage()));
+    await eventually('the usage is sent again', async () => (await usage()).includes('"units"'));
     const isDeferred = async (team: string): Promise<boolean> =>
       'firstMonths' in (await shop.ok('PATCH', `/v1/teams/${team}`, { firstDay: TEAM.firstDay }));
-    assert.deepEqual([await isDeferred('b'), await isDeferred('new')], [true, false]);
+    assert.deepEqual([await isDeferred('a'), await isDeferred('b')], [true, false]);
   });
 
   it('is shared through a Redis Cluster', async () => {

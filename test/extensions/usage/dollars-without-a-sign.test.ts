@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { teamId } from '../../../src/customers/records/team-id.ts';
-import { startShop, unitsOf } from '../../extensions/usage/usage-shop.ts';
 import { request } from '../../support/clients/http.ts';
 import { runInProcess } from '../../support/instances/command.ts';
+import { startShop, unitsOf } from './usage-shop.ts';
 
 const BUDGET = { rate: '$50/1mo', cost: 'llm-price' };
 
