@@ -46,7 +46,7 @@ async function start(redisUrl: string, block: readonly string[] = []) {
   };
 }
 
-it('take and reserve refuse exactly the revoked clients', async (t) => {
+it('take and reserve refuse exactly the revoked clients', async () => {
   await using redis = await startRedis();
   await using gateway = await start(redis.url, ['header:x-api-key=in-file', 'customer:team=filed']);
   const teams = { a: 'debtor', b: 'filed', c: 'honest', leaked: 'honest', old: 'honest' };
@@ -95,7 +95,7 @@ it('take and reserve refuse exactly the revoked clients', async (t) => {
   ];
 
   const limiter = gateway.join();
-  t.after(() => limiter.close());
+  await using _closing = { [Symbol.asyncDispose]: () => limiter.close() };
   for (const method of ['take', 'reserve'] as const) {
     const refused: Call[] = [];
     for (const call of [...revoked, ...honest]) {
@@ -105,12 +105,12 @@ it('take and reserve refuse exactly the revoked clients', async (t) => {
   }
 });
 
-it('take follows a block and an unblock, and charges nothing meanwhile', async (t) => {
+it('take follows a block and an unblock, and charges nothing meanwhile', async () => {
   await using redis = await startRedis();
   await using gateway = await start(redis.url);
   await gateway.change('PUT', 'customers/a', { team: 'acme' });
   const limiter = gateway.join();
-  t.after(() => limiter.close());
+  await using _closing = { [Symbol.asyncDispose]: () => limiter.close() };
   const isAllowed = async () => (await limiter.take({ api: 'a' })).allowed;
   assert.equal(await isAllowed(), true);
 
@@ -123,14 +123,14 @@ it('take follows a block and an unblock, and charges nothing meanwhile', async (
   await eventually('the key works again', isAllowed);
 });
 
-it('middleware refuses a revoked key that its option key returns', async (t) => {
+it('middleware refuses a revoked key that its option key returns', async () => {
   await using redis = await startRedis();
   await using gateway = await start(redis.url);
   await gateway.change('PUT', 'customers/leaked', {});
   await gateway.change('POST', 'customers/leaked/rotate', { key: 'fresh', grace: '0s' });
   await gateway.block('header:x-api-key=stolen');
   const limiter = gateway.join();
-  t.after(() => limiter.close());
+  await using _closing = { [Symbol.asyncDispose]: () => limiter.close() };
 
   // The key is in a place of the request in which Sluice does not search for it.
   const handle = limiter.fetch(() => new Response(), {
