@@ -155,7 +155,10 @@ const MONEY = withUsage({ name: 'usage-in-money', write: async () => {} }, async
 });
 
 interface SearchResult {
-  readonly matches: readonly { readonly denials?: readonly object[] }[];
+  readonly matches: readonly {
+    readonly denials?: readonly object[];
+    readonly lastUsedAt?: string;
+  }[];
 }
 
 const DENIALS: Content = {
@@ -170,6 +173,19 @@ const DENIALS: Content = {
   async check(sluice) {
     const found = await sluice.admin<SearchResult>('POST', '/v1/search', { text: 'throttled' });
     assert.partialDeepStrictEqual(found.matches[0]?.denials, [{ limit: 'denials', count: 2 }]);
+  },
+};
+
+const LAST_USE: Content = {
+  name: 'last-use',
+  limits: { 'last-use': { key, rate: '10/1m' } },
+  async write(sluice) {
+    await sluice.admin('PUT', '/v1/customers/last-used', {});
+    await sluice.spend('/last-use', 'last-used', 1);
+  },
+  async check(sluice) {
+    const found = await sluice.admin<SearchResult>('POST', '/v1/search', { text: 'last-used' });
+    assert.match(String(found.matches[0]?.lastUsedAt), /^2026-06-25T12:/);
   },
 };
 
@@ -310,6 +326,7 @@ export const USAGE_IN_BACKUP: readonly Content[] = [
   BREAKDOWN,
   MONEY,
   ADJUSTMENT,
+  LAST_USE,
 ];
 export const USAGE: readonly Content[] = [
   ...USAGE_IN_BACKUP,
