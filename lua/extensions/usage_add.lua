@@ -217,10 +217,10 @@ end
 
 -- Returns whether this batch is the first to report a threshold. If the reply to the batch is
 -- lost, its repetition reports the threshold again.
-local function claim_threshold(member, remaining_ms)
+local function claim_threshold(member, remaining_ms, is_repeated)
   local reported_at = redis.call('ZSCORE', thresholds_key, member)
   if reported_at then
-    return tonumber(reported_at) == created_at
+    return is_repeated and tonumber(reported_at) == created_at
   end
   redis.call('ZADD', thresholds_key, ARGV[7], member)
   redis.call('PEXPIRE', thresholds_key, remaining_ms)
@@ -228,6 +228,7 @@ local function claim_threshold(member, remaining_ms)
 end
 
 -- Adds the new thresholds to the reply. Usage counts as in `percentUsed` of the usage list.
+-- `totals` is empty if the batch was stored by an earlier call.
 local function report_thresholds(reply, totals)
   local remaining_ms = tonumber(string.match(period, '%-(%d+)$')) * 1000 - now
   if remaining_ms <= 0 then
@@ -250,7 +251,7 @@ local function report_thresholds(reply, totals)
         break
       end
       local member = percent .. ' ' .. ARGV[customer_at + 2] .. ' ' .. key_id
-      if not seen[member] and claim_threshold(member, remaining_ms) then
+      if not seen[member] and claim_threshold(member, remaining_ms, #totals == 0) then
         reply[#reply + 1] = { n - 1, percent, used }
       end
       seen[member] = true

@@ -37,8 +37,8 @@ local period = {
   now = ARGV[4],
 }
 local backup_member = ARGV[5]
--- Such a period has no new units to keep, so it is spared the memory of `process restored`. It has
--- `process restore` instead.
+-- A period that had ended before the backup has no new units to keep, so it is spared the memory of
+-- `process restored`. It has `process restore` instead.
 local has_ended = ARGV[7] == '1'
 
 local relation = backup_member == '' and OVERLAPPING or relation_to(units_key, backup_member)

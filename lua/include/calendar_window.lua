@@ -23,8 +23,8 @@ if code == 'm' then
         local stored_end = state[1]
         local has_ended = stored_end <= math.min(now, ends_at - 1)
         local is_from_wrong_clock = stored_end > now + 2 * window
-        -- A state without units follows a new calendar, as the invoice does, but near the boundary
-        -- it shows that the next period has begun.
+        -- A state without units follows a new calendar, as the invoice does, except at the end of
+        -- a period. See calendar-window.ts.
         local is_binding = state[2] > 0 or ends_at <= now + GRACE_MS
         if is_binding and not has_ended and not is_from_wrong_clock then
           ends_at = stored_end

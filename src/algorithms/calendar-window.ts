@@ -59,7 +59,8 @@ export const calendarWindow: CounterAlgorithm<CalendarWindowPolicy, CalendarWind
     let end = policy.end;
     let count = 0;
     // Ignores states from a wrong clock. A state without units follows a new calendar, as the
-    // invoice does, but near the boundary it shows that the next period has begun.
+    // invoice does. The exception is the end of a period: an instance whose clock is slow must
+    // then continue the next period, which another instance has begun.
     if (
       state !== undefined &&
       (state.count > 0 || end <= now + GRACE_MS) &&

@@ -5,8 +5,8 @@ import { systemClock } from '../../src/base/clock.ts';
 import { loadConfig } from '../../src/config/load-config.ts';
 import { compilePlan } from '../../src/limiter/compiling/plan.ts';
 
-function planWith(rate: string[]) {
-  const limit = { key: 'header:x-api-key', rate, calendar: { timeZone: 'America/New_York' } };
+function planWith(rate: string[], mode = 'enforce') {
+  const limit = { key: 'header:x-api-key', rate, mode, calendar: { timeZone: 'America/New_York' } };
   const file = { routes: [{ respond: {}, limits: ['quota'] }], limits: { quota: limit } };
   const result = loadConfig(JSON.stringify(file), '', {});
   assert.ok('config' in result, JSON.stringify(result));
@@ -25,6 +25,13 @@ it('a day ends at local midnight, also when the clocks change, and the rates sta
   assert.equal(at('2027-03-15T04:00:00Z').terms?.day, '2027-03-15');
   assert.equal(at('2027-04-01T03:59:59Z').rates, first.rates);
   assert.notEqual(at('2027-04-01T04:00:00Z').total, first.total);
+});
+
+it('a quota in shadow mode has no thresholds, because it stops nobody', () => {
+  assert.partialDeepStrictEqual(planWith(['500/1mo'], 'shadow')('2027-03-14').terms, {
+    plan: 'pro',
+    quota: undefined,
+  });
 });
 
 it('a limit without a monthly rate has no terms', () => {

@@ -29,7 +29,7 @@ export interface UsageTerms {
   readonly day: string;
   /** The name of the plan, or `(default)` or `(override)`. */
   readonly plan: string;
-  /** The units of a month, if the plan has a monthly rate. */
+  /** The units of a month, if the plan enforces a monthly rate. */
   readonly quota: number | undefined;
 }
 

@@ -31,7 +31,7 @@ const BATCH_ENTRIES = 1_000;
 const BATCH_BYTES = 256 * 1024;
 /** Two of the calls wait for the other instances. */
 const TIMEOUT_MS = 120_000;
-/** The exit code of a restore that has skipped entries. Unlike after 1, a repeat does not help. */
+/** The exit code of a restore that has skipped entries. A repeat alone would not help. */
 const EXIT_SKIPPED = 3;
 const CONFLICT_HINT =
   'the warnings list these values; if they come from an import or an adjustment that you have ' +

@@ -84,7 +84,7 @@ export class PeriodBackup {
       for await (const entries of scanGrowingSet(runner, redisKeyOf(listedAs, keys))) {
         isEmpty &&= entries.length === 0;
         yield entries
-          .filter(({ member }) => !isProcess(member))
+          .filter(({ member }) => !isMetadata(member))
           .map(({ member, score }) => ({
             kind: 'usage',
             ...kept,
@@ -116,7 +116,7 @@ export class PeriodBackup {
   async *#saveBreakdowns(kept: KeptPeriod): AsyncGenerator<BackupEntry[]> {
     const { runner, keys } = this.#options;
     for await (const entries of scanGrowingSet(runner, keys.usage(kept.period))) {
-      const keyIds = entries.map(({ member }) => member).filter((member) => !isProcess(member));
+      const keyIds = entries.map(({ member }) => member).filter((member) => !isMetadata(member));
       for await (const page of readBreakdowns(kept.period, keyIds, this.#options)) {
         yield page.flatMap(({ key, entries: members }) => {
           const parts = Object.fromEntries(members.filter(([name]) => name !== RESTORED_MEMBER));
@@ -243,14 +243,15 @@ function* pagesOfBreakdowns(breakdowns: readonly Breakdown[]): Generator<Breakdo
   let page: Breakdown[] = [];
   let members = 0;
   for (const breakdown of breakdowns) {
-    const isFull = members >= MEMBERS_PER_CALL;
+    const size = MEMBERS_PER_BREAKDOWN + Object.keys(breakdown.parts).length;
+    const isFull = members + size > MEMBERS_PER_CALL;
     if (page.length > 0 && (isFull || page[0]?.period !== breakdown.period)) {
       yield page;
       page = [];
       members = 0;
     }
     page.push(breakdown);
-    members += MEMBERS_PER_BREAKDOWN + Object.keys(breakdown.parts).length;
+    members += size;
   }
   if (page.length > 0) yield page;
 }
@@ -290,6 +291,6 @@ function listedName(table: Table, period: string): string {
 }
 
 /** Returns whether a member of a set is about processes or restores, instead of a key. */
-export function isProcess(member: string): boolean {
+export function isMetadata(member: string): boolean {
   return member.startsWith(PROCESS_PREFIX);
 }

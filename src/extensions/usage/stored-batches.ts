@@ -1,6 +1,6 @@
 /** Reads which batches a period has, from the members that `usage_restore_state.lua` lists. */
 import type { ScriptRunner } from '../../redis/lua-script.ts';
-import { loadScript } from '../../redis/lua-script.ts';
+import { scanSet } from './set-scan.ts';
 
 /** The origin of the units of one period. */
 export interface StoredBatches {
@@ -14,20 +14,15 @@ export interface StoredBatches {
   began: number;
 }
 
-/** The reply of `usage_batches.lua`. */
-type PageReply = [cursor: string, entries: [member: string, score: string][]];
-
-/** A scan of Redis begins and ends with this cursor. */
-const SCAN_BOUNDARY = '0';
 /** Its score is {@link StoredBatches.began}. */
 export const BEGAN_MEMBER = 'process set began';
 const MEMBER = /^process (?:(?<last>\S+)|after (?<after>\S+))$/;
 
 /**
- * Scans the set of units of a period. The result is valid unless Redis loses data or fails over
- * meanwhile, which the caller must check.
+ * Scans the set of units of a period. The result is valid unless Redis loses data meanwhile, which
+ * the caller must check.
  *
- * @throws StoreError if Redis is unavailable
+ * @throws StoreError if Redis is unavailable, or another server takes over
  */
 export async function readBatches(runner: ScriptRunner, redisKey: string): Promise<StoredBatches> {
   const batches: StoredBatches = {
@@ -36,20 +31,15 @@ export async function readBatches(runner: ScriptRunner, redisKey: string): Promi
     hasUnknownUnits: false,
     began: 0,
   };
-  let cursor = SCAN_BOUNDARY;
-  do {
-    const read = () => runner.run(loadScript('usage_batches'), [redisKey], [cursor]);
-    const [next, entries] = (await read().catch(read)) as PageReply;
-    for (const [member, text] of entries) {
-      const score = Number(text);
+  for await (const { entries } of scanSet(runner, redisKey)) {
+    for (const { member, score } of entries) {
       const { last, after } = MEMBER.exec(member)?.groups ?? {};
       if (member === 'process restore') batches.hasUnknownUnits = true;
       else if (member === BEGAN_MEMBER) batches.began = score;
       else if (last !== undefined) batches.last.set(last, score);
       else if (after !== undefined) batches.after.set(after, score);
     }
-    cursor = next;
-  } while (cursor !== SCAN_BOUNDARY);
+  }
   return batches;
 }
 

@@ -13,7 +13,7 @@ import { loadScript } from '../../redis/lua-script.ts';
 import type { Adjustment } from './adjustment-ledger.ts';
 import { totalNamed } from './adjustment-ledger.ts';
 import { formatUnits } from './adjustment-units.ts';
-import { isProcess, PeriodBackup } from './period-backup.ts';
+import { isMetadata, PeriodBackup } from './period-backup.ts';
 import type { RedisUsage } from './redis-usage.ts';
 import { periodOf } from './redis-usage.ts';
 import { scanSet } from './set-scan.ts';
@@ -95,7 +95,7 @@ export class UsageBackup implements BackupPart {
 
       for (const redisKey of [keys.usage(period), keys.usageAdjusted(period)]) {
         for await (const { entries } of scanSet(runner, redisKey)) {
-          yield entries.map(({ member }) => member).filter((member) => !isProcess(member));
+          yield entries.map(({ member }) => member).filter((member) => !isMetadata(member));
         }
       }
     }

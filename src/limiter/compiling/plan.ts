@@ -128,7 +128,8 @@ export function compilePlan(
 
 function termsOf(config: LimitConfig, { origin, numbers, rates }: Plan, day: string): UsageTerms {
   const monthly = rates && (numbers.rates ?? config.rates).find((rate) => rate.calendar === 'mo');
-  return { limit: config.name, day, plan: billedName(origin), quota: monthly?.count };
+  const quota = config.mode === 'shadow' ? undefined : monthly?.count;
+  return { limit: config.name, day, plan: billedName(origin), quota };
 }
 
 function billedName(origin: PlanOrigin): string {

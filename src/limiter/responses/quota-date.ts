@@ -9,10 +9,10 @@ const MINUTE_MS = 60_000;
 /** The clocks of a store and an instance differ by less, and the ends of two periods by more. */
 const MAX_SKEW_MS = 10 * MINUTE_MS;
 /** The clients of a time zone wait for the end of a day, of a week, or of one of 31 months. */
-const MAX_DATES = 128;
+const MAX_DATES = 1_024;
 
-/** The formatted dates by time zone and Unix minute, because formatting takes microseconds. */
-const datesByZone = new Map<string, BoundedCache<number, string>>();
+/** The formatted dates by Unix minute and time zone, because formatting takes microseconds. */
+const dates = new BoundedCache<string, string>(MAX_DATES);
 
 /**
  * Returns when a denied client can retry, such as `2026-11-01 at 00:00 UTC+01:00`, in the time zone
@@ -44,17 +44,12 @@ export function quotaDateOf(
 }
 
 function cachedDate(unixMinute: number, timeZone: string): string {
-  let dates = datesByZone.get(timeZone);
-  if (dates === undefined) {
-    dates = new BoundedCache(MAX_DATES);
-    datesByZone.set(timeZone, dates);
-  }
-
-  const cached = dates.get(unixMinute);
+  const id = `${unixMinute} ${timeZone}`;
+  const cached = dates.get(id);
   if (cached !== undefined) return cached;
 
   const date = formatDate(unixMinute * MINUTE_MS, timeZone);
-  dates.set(unixMinute, date);
+  dates.set(id, date);
   return date;
 }
 

@@ -94,7 +94,6 @@ describe('a threshold of a quota', () => {
     };
     /** Counts in a new process, and returns the lines that it has logged. */
     const count = async (...entries: KeyUsage[]) => {
-      clock.advance(10);
       const options = usageOptions({ clock, runner }, `p${state.processes++}`);
       const logger = Object.assign(Object.create(silentLogger), { info });
       const usage = new RedisUsage({ ...options, logger });
