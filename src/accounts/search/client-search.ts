@@ -21,6 +21,7 @@ import { hasRecord, isKnownTeam } from '../../customers/known-clients.ts';
 import { TEAM_TAG } from '../../customers/records/team-id.ts';
 import { isRetired, oldKeysOf, rotationStateOf } from '../../customers/rotations.ts';
 import { teamIdOf } from '../../customers/team-blocks.ts';
+import { usageUnitOf } from '../../limiter/plans/usage-periods.ts';
 import { KeyReader } from '../../request/keys/key.ts';
 import type { AccountsDeps } from '../accounts-deps.ts';
 import { blocksOf } from '../blocks/covering-blocks.ts';
@@ -410,12 +411,23 @@ export class ClientSearch {
 
   async #stateIn(limit: LimitConfig, candidate: Candidate): Promise<State> {
     const key = this.#keyOf(candidate, limit);
-    if (key !== undefined) return this.#stateOf(limit, key);
+    const { records } = this.#deps;
+    const customer = records.ofClient('customer', candidate.id);
+    if (key !== undefined) {
+      const state = await this.#stateOf(limit, key);
+      const isRegistered = customer !== undefined || isKnownTeam(candidate.id, records);
+      const hasBreakdown = isRegistered && 'key' in state && this.#keepsBreakdowns(limit);
+      return hasBreakdown ? { ...state, hasBreakdown } : state;
+    }
 
-    const customer = this.#deps.records.ofClient('customer', candidate.id);
     const denial = customer && whyTeamIsRequired(customer, limit);
     const reason = denial ?? `it counts by ${limit.key.map(formatPart).join(' and ')}`;
     return { limit: limit.name, reason };
+  }
+
+  #keepsBreakdowns(limit: LimitConfig): boolean {
+    if (this.#deps.storedUsage === undefined) return false;
+    return usageUnitOf(limit) === 'mo' && customersOf(this.#config) !== undefined;
   }
 
   async #stateOf(limit: LimitConfig, key: ClientKey): Promise<State> {

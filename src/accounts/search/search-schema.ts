@@ -36,6 +36,7 @@ const Quota = Type.Object({
     Type.String({ description: 'Present if an override in the configuration file may apply.' }),
   ),
   denied: Flag('The key has no quota, because the limit or an override sets `deny`.'),
+  hasBreakdown: Flag('The usage list of the limit can split `key` by day, plan and customer.'),
   counters: Type.Array(Counter, { description: 'Empty if the key is unlimited or denied.' }),
   bannedMs: Type.Optional(BannedMs),
 });

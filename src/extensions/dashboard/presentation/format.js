@@ -82,6 +82,16 @@ export function money(units) {
 }
 
 /**
+ * @param {number} units millionths of a dollar
+ * @returns {string} $0.0012, $1.23, $52, $12.3k
+ */
+export function shortMoney(units) {
+  const value = units / UNITS_PER_DOLLAR;
+  if (value >= 10) return `$${amount(value)}`;
+  return dollars(Number(value.toPrecision(value < 1 ? 2 : 3)));
+}
+
+/**
  * @param {string} rate a rate, or a policy that starts with one
  * @returns {boolean} whether its units are millionths of a dollar
  */
@@ -249,6 +259,26 @@ export function withPlainPaths(key) {
     return isPath ? part.replaceAll(/%(?:25|2C|3D)/g, decodeURIComponent) : part;
   });
   return parts.join();
+}
+
+/**
+ * Writes the teams in an ID or a key without percent escapes. The result is only for display,
+ * because the name of a team can contain a comma.
+ * @param {string} key
+ * @param {readonly string[]} [parts] the setting `key` of the limit, if it is the key of a limit
+ */
+export function withPlainTeams(key, parts = []) {
+  const texts = key.split(',').map((text, i) => {
+    const [firstSource] = parts[i]?.split('|') ?? [];
+    const source = text.includes('=') ? text.split('=')[0] : firstSource;
+    try {
+      return source === 'customer:team' ? decodeURIComponent(text) : text;
+    } catch {
+      // A block can name a team whose escapes are not UTF-8.
+      return text;
+    }
+  });
+  return texts.join();
 }
 
 /**

@@ -75,17 +75,6 @@ export function lastUseText({ lastUsedAt, watchedSince, unusedSince }) {
 }
 
 /**
- * Says that a client is blocked, if it is.
- * @param {Match} match
- */
-export function blockedText(match) {
-  if (!match.blocked) return undefined;
-
-  const subject = isBlockedWithTeam(match) ? 'The team of this client' : 'This client';
-  return `${subject} is blocked on all routes.`;
-}
-
-/**
  * Returns whether a key is blocked because its team is.
  * @param {Match} match
  */

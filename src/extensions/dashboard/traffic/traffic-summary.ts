@@ -2,6 +2,7 @@
  * What an instance reports about its recent traffic, so that one dashboard can show the fleet.
  * A summary travels as JSON with the overview of the top keys, and only on request.
  */
+import type { Read } from '../../../base/json-readers.ts';
 import {
   amount,
   array,
@@ -26,6 +27,7 @@ const MAX_BUCKETS = 64;
 export interface ByResult<T> {
   readonly successful: T;
   readonly throttled: T;
+  readonly blocked: T;
   readonly failed: T;
 }
 
@@ -90,12 +92,18 @@ const readSharing = where(
   'has a histogram without a count for each bucket',
 );
 
+/** @param none the value of `blocked` if the summary has none */
+function readByResult<T>(read: Read<T>, none: T): Read<ByResult<T>> {
+  const blocked: Read<T> = (value) => optional(read)(value) ?? none;
+  return object<ByResult<T>>({ successful: read, throttled: read, blocked, failed: read });
+}
+
 /** Validates the summary of another instance. Returns undefined if it is absent or invalid. */
 export const readTraffic = lenient(
   object<TrafficSummary>({
     peerAddress: optional(text),
-    history: object({ successful: readSteps, throttled: readSteps, failed: readSteps }),
-    perSecond: object({ successful: amount, throttled: amount, failed: amount }),
+    history: readByResult(readSteps, []),
+    perSecond: readByResult(amount, 0),
     limits: array(readLimit, MAX_LIMITS_IN_SUMMARY),
     hasAllLimits: boolean,
     bySharing: array(readSharing, MAX_STRATEGIES),

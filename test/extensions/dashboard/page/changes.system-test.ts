@@ -87,7 +87,7 @@ describe('changes on the dashboard', () => {
     await shows(page, '#explained', /Response 403/);
     await search(page, 'Ada');
     await shows(page, '#search-matches', /This client is blocked/);
-    await page.click('#search-matches button');
+    await page.click('#search-matches .quota button');
     await shows(page, '#client-key', /This client is blocked on all routes/);
     await page.keyboard.press('Escape');
 
@@ -98,7 +98,7 @@ describe('changes on the dashboard', () => {
     await shows(page, '#explained', /5 of 5 left/);
     await page.unrouteAll();
 
-    await page.click('#search-matches button');
+    await page.click('#search-matches .quota button');
     await shows(page, '#client-key', /^(?!.*blocked).*5 of 5 left/);
     await callAdmin(app, 'PUT', '/v1/exempt/header:x-api-key=ada', {});
     await shows(page, '#client-key', /This client is exempt/);

@@ -146,7 +146,7 @@ describe('clicks and keys on the dashboard', () => {
     await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
     const { page } = watched;
     await search(page, 'ada');
-    await page.press('#search-matches button', 'Enter');
+    await page.press('#search-matches .quota button', 'Enter');
     await page.evaluate('presses = 0; addEventListener("click", () => presses++)');
 
     await page.focus('#client-reset');
@@ -161,7 +161,7 @@ describe('clicks and keys on the dashboard', () => {
     const { page } = watched;
 
     await search(page, 'ada');
-    await page.press('#search-matches button', 'Enter');
+    await page.press('#search-matches .quota button', 'Enter');
     await page.press('#client-reset', 'Enter');
     await shows(page, '#client-result', /^Reset/);
     await callAdmin(app, 'PUT', '/v1/customers/ada', { label: 'Ada' });

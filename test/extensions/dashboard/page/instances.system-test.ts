@@ -43,8 +43,8 @@ function report(n: number): PeersStatus {
 const NO_KEYS = new TopKeys(new VirtualClock()).summaryOf(ALL_LIMITS);
 /** Three times 10.66 is shown as 32.0, but 10.66 alone would be shown as 10.7. */
 const TRAFFIC = {
-  history: { successful: [], throttled: [], failed: [] },
-  perSecond: { successful: 10.66, throttled: 56.14, failed: 0 },
+  history: { successful: [], throttled: [], blocked: [], failed: [] },
+  perSecond: { successful: 10.66, throttled: 56.14, blocked: 0, failed: 0 },
   limits: [LIMIT_SUMMARY.name, 'copy'].map((name) => ({
     name,
     allowedPerSecond: 10.66,

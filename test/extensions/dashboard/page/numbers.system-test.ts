@@ -104,7 +104,7 @@ describe('the numbers and lists of the dashboard', () => {
     await shows(page, '#search-summary', /^1 client matches/);
     await shows(page, '#search-matches', /Matched by hash .* 3 of 5 left/);
 
-    await page.click('#search-matches button');
+    await page.click('#search-matches .quota button');
     await page.waitForSelector('#client-quota li');
     await page.click('[data-list=blocked]');
     await shows(page, '#search-matches', /This client is blocked/);
@@ -123,7 +123,7 @@ describe('the numbers and lists of the dashboard', () => {
       await search(page, 'AAAAAAAA…');
       await shows(page, '#search-summary', /no recently busy client has this shortened hash/);
       await search(page, text);
-      await shows(page, '#search-matches', /^Ada Matched by hash/);
+      await shows(page, '#search-matches', /^Ada Block… Matched by hash/);
       const result = await callAdmin<object>(app, 'POST', '/v1/search', { text });
       assert.ok(!('selected' in result), text);
     }

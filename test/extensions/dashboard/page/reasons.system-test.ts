@@ -85,7 +85,7 @@ describe('the reasons on the dashboard', () => {
 
     for (const [token, note] of [
       [READER, /Your token may only read\. .* the scope block\. Other changes need the scope all/],
-      [ONCALL, /Your token may block clients and lift bans\. Other changes need the scope all/],
+      [ONCALL, /Your token may block clients and lift bans\. .* scope quotas\. Other changes need/],
       [OWNER, /^(?!.*Your token)/],
     ] as const) {
       await using watched = await logIn(`${app.adminUrl}/#/clients`, token);

@@ -109,7 +109,7 @@ describe('the search on the dashboard', () => {
       [hashText(KEY), 'hash'],
     ] as const) {
       await search(page, text);
-      const shown = `^Acme Corp Matched by ${matchedBy} · plan pro .* Banned for .* 0 of 2 left`;
+      const shown = `^Acme Corp Block… Matched by ${matchedBy} · plan pro .* Banned for .* 0 of 2 left`;
       await shows(page, '#search-matches', new RegExp(shown));
     }
     assert.equal(await page.evaluate('document.documentElement.scrollWidth - innerWidth'), 0);
@@ -148,7 +148,7 @@ describe('the search on the dashboard', () => {
       async () => (await page.inputValue('#c-client')) === 'customer:team=acme',
     );
     await page.click('[data-list="blocked"]');
-    await shows(page, '#search-matches', /This client is blocked/);
+    await shows(page, '#search-matches', /This team is blocked/);
     assert.equal(await shop.statusOf(KEY), 403);
 
     await search(page, 'Ada');
@@ -178,7 +178,7 @@ describe('the search on the dashboard', () => {
     await shows(page, '#explained', /Banned for .* 0 of 2 left/);
 
     await search(page, KEY);
-    await page.click('#search-matches button');
+    await page.click('#search-matches .quota button');
     await page.click('#client-lift');
     await shows(page, '#client-quota', /^2 of 2 left/);
     assert.equal(await status(app), 200);

@@ -27,6 +27,8 @@ import { envelopeBytes } from '../../../../src/extensions/peers/wire/envelope.ts
 
 const LONGEST_COUNT = Number.MAX_SAFE_INTEGER;
 const LONGEST_FRACTION = 1 / 300_000;
+/** A history rounds its requests per second to tenths. */
+const LONGEST_STEP = 999_999_999_999.9;
 const LONGEST_ADDRESS = 'a'.repeat(255);
 /** The longest name that the configuration accepts for a limit or a route. */
 const LONGEST_NAME = 'n'.repeat(64);
@@ -64,7 +66,7 @@ function largestSummary(): SentTop {
 
 function largestOverview(): SentTop {
   const rate = LONGEST_FRACTION;
-  const steps = repeat(MAX_HISTORY_STEPS, rate);
+  const steps = repeat(MAX_HISTORY_STEPS, LONGEST_STEP);
   const limit = { name: LONGEST_NAME, allowedPerSecond: rate, deniedPerSecond: rate };
   const histogram = { bounds: repeat(63, rate), counts: repeat(64, LONGEST_COUNT) };
   return {
@@ -88,8 +90,8 @@ function largestOverview(): SentTop {
     },
     traffic: {
       peerAddress: LONGEST_ADDRESS,
-      history: { successful: steps, throttled: steps, failed: steps },
-      perSecond: { successful: rate, throttled: rate, failed: rate },
+      history: { successful: steps, throttled: steps, blocked: steps, failed: steps },
+      perSecond: { successful: rate, throttled: rate, blocked: rate, failed: rate },
       limits: repeat(MAX_LIMITS_IN_SUMMARY, limit),
       hasAllLimits: false,
       bySharing: SHARING_NAMES.map((sharing) => ({ sharing, perSecond: rate, ...histogram })),

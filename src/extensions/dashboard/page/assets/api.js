@@ -1,12 +1,18 @@
 /** Sends requests to the admin API. Returns JSON, or throws an Error with a one-line message. */
 
-/** An instance that hangs counts as unreachable. */
+/** An instance that answers nothing for this long counts as unreachable. */
 const TIMEOUT_MS = 10_000;
+const WAITS_FOR_STORE =
+  'the instance is running, but has not answered in time (it may be waiting for Redis or a peer)';
 
+const BAD_REQUEST = 400;
 /** The status of a response to a token that is missing or wrong. */
 export const UNAUTHORIZED = 401;
 /** Replaces the advice of the admin API, which is meant for scripts. */
 const LOGGED_OUT = { detail: 'the login is no longer valid', hint: 'reload the page to log in' };
+
+/** The number of responses so far, including errors. */
+let responses = 0;
 
 /** The instance has not answered, or its answer broke off. */
 export class NoResponse extends Error {}
@@ -36,6 +42,7 @@ export async function callApi(path, body, method = body === undefined ? 'GET' : 
   const headers = new Headers({ 'x-requested-with': 'fetch' });
   if (body !== undefined) headers.set('content-type', 'application/json');
   const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const responsesBefore = responses;
   let response;
   let result;
   try {
@@ -48,10 +55,20 @@ export async function callApi(path, body, method = body === undefined ? 'GET' : 
     });
     result = await readJson(response);
   } catch {
-    throw new NoResponse('the instance is unreachable');
+    const answersOthers = signal.aborted && responses > responsesBefore;
+    throw new NoResponse(answersOthers ? WAITS_FOR_STORE : 'the instance is unreachable');
   }
+  responses++;
   if (response.ok) return result;
   throw new ApiError(response.status, response.status === UNAUTHORIZED ? LOGGED_OUT : result);
+}
+
+/**
+ * Returns whether a request was invalid, so that a repetition would fail, too.
+ * @param {unknown} reason
+ */
+export function isInvalidRequest(reason) {
+  return reason instanceof ApiError && reason.status === BAD_REQUEST;
 }
 
 /**

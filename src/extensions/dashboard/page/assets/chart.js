@@ -6,8 +6,9 @@ import uPlot from './uplot.js';
 /**
  * @typedef {object} Series
  * @property {string} label its name in the legend
- * @property {'successful' | 'throttled' | 'failed' | 'clients' | 'median' | 'p99'} color what the
- *   series means; a color of theme.css
+ * @property {'successful' | 'throttled' | 'blocked' | 'failed' | 'clients' | 'estimated' |
+ *   'median' | 'p99'} color what the series means; a color of theme.css
+ * @property {boolean} [isRare] whether its number is hidden while the series has only zeros
  * @property {boolean} [showsShare] whether its share of all series stands next to its number
  */
 /**
@@ -17,6 +18,13 @@ import uPlot from './uplot.js';
  * @property {readonly Series[]} series
  * @property {(value: number) => string} format
  * @property {number} minTop The scale reaches at least this value, so that noise looks small.
+ * @property {TimeAxis} [axis] The default shows the time of day.
+ */
+/**
+ * @typedef {object} TimeAxis All of its times are in seconds.
+ * @property {number[]} ticks the possible distances between two ticks
+ * @property {(time: number) => string} tickText
+ * @property {(time: number) => string} stepText names the step under the pointer
  */
 /**
  * @typedef {object} ChartData
@@ -26,14 +34,20 @@ import uPlot from './uplot.js';
  *   same steps, the oldest first. A step without a value is null, and is drawn as a gap.
  * @property {readonly number[]} [lastMinute] the figure of each series without a pointer, instead
  *   of its newest step
+ * @property {{ readonly step: number, readonly name: string }} [featured] the step whose numbers
+ *   are shown without a pointer, instead of the newest step
  * @property {readonly boolean[]} [marks] whether each step is shaded, the oldest first
  * @property {number} [minSteps] The axis of time has at least this many steps.
  */
 
 /** A new chart is this long, so that its first steps are not stretched over its width. */
 const MIN_SECONDS = 120;
-/** The distances between ticks of time, in seconds. */
-const TICK_SECONDS = [60, 120, 300, 600, 900, 1_800, 3_600];
+/** @type {TimeAxis} */
+const TIME_OF_DAY = {
+  ticks: [60, 120, 300, 600, 900, 1_800, 3_600],
+  tickText: (time) => clockText(time * 1_000, 'short'),
+  stepText: (time) => `${clockText(time * 1_000, 'medium')} UTC`,
+};
 const FONT = '12px Inter, system-ui, sans-serif';
 const darkScheme = matchMedia('(prefers-color-scheme: dark)');
 
@@ -55,6 +69,8 @@ export class TimeChart {
   #values = [];
   /** @type {ChartData['lastMinute']} */
   #lastMinute;
+  /** @type {ChartData['featured']} */
+  #featured;
   /**
    * The start and the end of each shaded step on the axis of time.
    * @type {readonly { from: number, to: number }[]}
@@ -77,7 +93,7 @@ export class TimeChart {
   }
 
   /** @param {ChartData} data */
-  show({ at, stepSeconds, values, lastMinute, marks = [], minSteps = 0 }) {
+  show({ at, stepSeconds, values, lastMinute, featured, marks = [], minSteps = 0 }) {
     const { title, shape, format } = this.#options;
     const steps = Math.max(Math.ceil(MIN_SECONDS / stepSeconds), minSteps, values[0]?.length ?? 0);
     const end = Date.parse(at) / 1_000;
@@ -88,6 +104,10 @@ export class TimeChart {
 
     this.#values = padded;
     this.#lastMinute = lastMinute;
+    this.#featured = featured;
+    for (const [i, { element, isRare }] of this.#figures.entries()) {
+      element.hidden = isRare && !values[i]?.some(Boolean) && !lastMinute?.[i];
+    }
     this.#marks = times
       .filter((_, i) => marks.at(i - steps))
       .map((time) => ({ from: time - stepSeconds / 2, to: time + stepSeconds / 2 }));
@@ -95,8 +115,11 @@ export class TimeChart {
     this.#showFigures();
 
     const peak = Math.max(0, ...drawn.flat().filter((value) => value !== null));
-    const now = this.#figures.map(({ label }, i) => `${this.#text(values[i]?.at(-1))} ${label}`);
-    const description = `${title}. Now ${now.join(', ')}. Maximum: ${format(peak)}.`;
+    const { step = -1, name = 'Now' } = featured ?? {};
+    const numbers = this.#figures.flatMap(({ label, element }, i) =>
+      element.hidden ? [] : `${this.#text(values[i]?.at(step))} ${label}`,
+    );
+    const description = `${title}. ${name} ${numbers.join(', ')}. Maximum: ${format(peak)}.`;
     this.#frame.setAttribute('aria-label', description);
   }
 
@@ -129,10 +152,12 @@ export class TimeChart {
 
   /** Shows the numbers of the step under the pointer, or else the newest numbers. */
   #showFigures() {
-    const step = this.#plot.cursor.idx ?? -1;
-    const time = this.#plot.data[0]?.[step];
+    const { axis = TIME_OF_DAY } = this.#options;
+    const pointed = this.#plot.cursor.idx;
+    const step = pointed ?? this.#featured?.step ?? -1;
+    const time = this.#plot.data[0]?.[pointed ?? -1];
     const means = time === undefined ? this.#lastMinute : undefined;
-    setText(this.#period, time === undefined ? '' : `${clockText(time * 1_000, 'medium')} UTC`);
+    setText(this.#period, time === undefined ? (this.#featured?.name ?? '') : axis.stepText(time));
 
     const values = means ?? this.#values.map((series) => series.at(step) ?? null);
     const total = values.filter((value) => value !== null).reduce((sum, value) => sum + value, 0);
@@ -153,7 +178,7 @@ export class TimeChart {
  * @param {ChartOptions} options
  * @returns {uPlot.Options}
  */
-function plotOptions({ shape, series, format, minTop }) {
+function plotOptions({ shape, series, format, minTop, axis: timeAxis = TIME_OF_DAY }) {
   const axis = {
     font: FONT,
     stroke: () => colorOf('quiet'),
@@ -168,7 +193,8 @@ function plotOptions({ shape, series, format, minTop }) {
     legend: { show: false },
     cursor: { y: false, points: { show: false }, drag: { x: false, y: false } },
     scales: {
-      x: { range: withHalfSteps },
+      // As a scale of time, it would put its ticks at midnight in the browser's time zone.
+      x: { time: false, range: withHalfSteps },
       y: { range: (_plot, _min, max) => [0, 1.1 * Math.max(minTop, max)] },
     },
     axes: [
@@ -178,8 +204,8 @@ function plotOptions({ shape, series, format, minTop }) {
         // A time at the left edge must not touch the 0 of the other axis.
         gap: 9,
         space: 70,
-        incrs: TICK_SECONDS,
-        values: (_plot, ticks) => ticks.map((time) => clockText(time * 1_000, 'short')),
+        incrs: timeAxis.ticks,
+        values: (_plot, ticks) => ticks.map(timeAxis.tickText),
       },
       {
         ...axis,
@@ -248,11 +274,11 @@ function colorOf(name) {
  * Creates the figure of a series, which is also its legend.
  * @param {Series} series
  */
-function figureOf({ label, color, showsShare = false }) {
+function figureOf({ label, color, showsShare = false, isRare = false }) {
   const number = el('b', {}, '–');
   const share = el('span', { class: 'quiet' });
   const element = el('li', {}, el('span', { class: `legend ${color}` }, label), number, share);
-  return { label, showsShare, number, share, element };
+  return { label, showsShare, isRare, number, share, element };
 }
 
 /**

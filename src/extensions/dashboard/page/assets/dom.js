@@ -47,6 +47,29 @@ export function setText(node, text) {
 }
 
 /**
+ * Fills a field, unless the user has edited or emptied it since its form was reset.
+ * @param {HTMLInputElement} field
+ * @param {string} text
+ */
+export function setDefault(field, text) {
+  if (field.defaultValue !== text) field.defaultValue = text;
+}
+
+/**
+ * Changes the page only if the elements differ, so that selected text stays selected.
+ * @param {HTMLElement} parent
+ * @param {readonly HTMLElement[]} children without listeners, because they may be dropped
+ */
+export function setChildren(parent, children) {
+  for (const [i, child] of children.entries()) {
+    const previous = parent.children[i];
+    if (previous === undefined) parent.append(child);
+    else if (!previous.isEqualNode(child)) previous.replaceWith(child);
+  }
+  for (const child of [...parent.children].slice(children.length)) child.remove();
+}
+
+/**
  * Sets a text that may contain addresses. Lines break neither in a port nor in its IPv4 address.
  * @param {HTMLElement} element
  * @param {string} text
@@ -79,7 +102,7 @@ const built = new WeakMap();
 
 /**
  * @template Item
- * @typedef {{ readonly element: HTMLElement, show(item: Item): void }} Row
+ * @typedef {{ readonly element: HTMLElement, show(item: Item): void, destroy?(): void }} Row
  */
 
 /**
@@ -93,13 +116,18 @@ export class Rows {
   #keyOf;
   /** @type {Map<string, Row<Item>>} */
   #rows = new Map();
+  /** @type {Map<string, Row<Item>> | undefined} */
+  #removed;
 
   /**
    * @param {HTMLElement} parent the rows follow its other children
    * @param {() => Row<Item>} create
    * @param {(item: Item) => string} keyOf identifies an item from one snapshot to the next
+   * @param {{ readonly reusesRows?: boolean }} [options] With `reusesRows`, an item that returns
+   *   before {@link clear} gets its old row, to which a dialog can then give the focus back.
    */
-  constructor(parent, create, keyOf) {
+  constructor(parent, create, keyOf, { reusesRows = false } = {}) {
+    if (reusesRows) this.#removed = new Map();
     this.#parent = parent;
     this.#create = create;
     this.#keyOf = keyOf;
@@ -114,17 +142,25 @@ export class Rows {
       // Two problems can have the same title, and a file can list a client twice.
       while (this.#rows.has(key)) key += '\n';
 
-      const row = previous.get(key) ?? this.#create();
+      const row = previous.get(key) ?? this.#removed?.get(key) ?? this.#create();
       previous.delete(key);
       this.#rows.set(key, row);
       row.show(item);
     }
 
-    for (const { element } of previous.values()) {
-      if (hasFocus(element)) focusSectionOf(element);
-      element.remove();
+    for (const [key, row] of previous) {
+      if (hasFocus(row.element)) focusSectionOf(row.element);
+      row.element.remove();
+      this.#removed?.set(key, row);
     }
     this.#arrange([...this.#rows.values()].map(({ element }) => element));
+  }
+
+  /** Removes all rows, and destroys those that were kept for reuse. */
+  clear() {
+    this.show([]);
+    for (const row of this.#removed?.values() ?? []) row.destroy?.();
+    this.#removed?.clear();
   }
 
   /**

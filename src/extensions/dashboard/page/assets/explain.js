@@ -1,7 +1,8 @@
 /** Shows the response of `POST /v1/explain`, and the remaining quota of each key. */
-import { callApi, messageOf } from './api.js';
+import { callApi, isInvalidRequest, messageOf } from './api.js';
 import { addView } from './changes.js';
-import { byId, el, setText } from './dom.js';
+import { byId, el, setChildren, setText } from './dom.js';
+import { follow } from './following.js';
 import {
   count,
   isBudget,
@@ -10,8 +11,11 @@ import {
   secondsText,
   span,
   untilText,
+  utcText,
   withPlainPaths,
+  withPlainTeams,
 } from './format.js';
+import { limitNamed } from './known-limits.js';
 import { serverTimeAfter } from './server-clock.js';
 
 /**
@@ -86,6 +90,7 @@ export function explainBox() {
     if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) void explain();
   });
   addView(load);
+  follow(form, load);
 }
 
 async function explain() {
@@ -94,6 +99,7 @@ async function explain() {
     asked = question();
     await load();
   } catch (reason) {
+    asked = undefined;
     showError(reason);
   }
   (result.hidden ? byId('x-url') : result).focus();
@@ -107,16 +113,19 @@ async function load() {
     const explanation = /** @type {Explanation} */ (await callApi('/v1/explain', request));
     if (request !== asked) return;
 
-    result.replaceChildren(...shown(explanation));
+    setText(error, '');
+    setChildren(result, shown(explanation));
     result.hidden = false;
   } catch (reason) {
-    if (request === asked) showError(reason);
+    if (request !== asked) return;
+
+    if (isInvalidRequest(reason)) asked = undefined;
+    showError(reason);
   }
 }
 
 /** @param {unknown} reason */
 function showError(reason) {
-  asked = undefined;
   result.hidden = true;
   setText(error, messageOf(reason));
 }
@@ -208,7 +217,8 @@ function limitDetails(limit) {
  * Shows the key, and the settings that apply to it.
  * @param {ExplainedLimit} limit
  */
-function keyLine({ key = '', name, cost, override, otherwise, ban, mode, sharing, onFailure }) {
+function keyLine(limit) {
+  const { key = '', name, cost, override, otherwise, ban, mode, sharing, onFailure } = limit;
   const plainKey = withPlainPaths(key);
   const settings = plainKey === key ? [] : [`in key notation: ${key}`];
   if (name !== undefined && name !== plainKey) settings.push(`shown as: ${name}`);
@@ -219,7 +229,8 @@ function keyLine({ key = '', name, cost, override, otherwise, ban, mode, sharing
   if (mode === 'shadow') settings.push('shadow mode');
   settings.push(`sharing: ${sharing}`, `onFailure: ${onFailure}`);
 
-  return el('p', {}, 'Key ', el('code', {}, plainKey), ` · ${settings.join(' · ')}`);
+  const shownKey = withPlainPaths(withPlainTeams(key, limitNamed(limit.limit)?.key));
+  return el('p', {}, 'Key ', el('code', {}, shownKey), ` · ${settings.join(' · ')}`);
 }
 
 /**
@@ -289,6 +300,18 @@ export function quotaItems(quota, mode) {
     items.push(el('li', {}, denied ? 'Denies each request that it applies to' : 'Unlimited'));
   }
   return warning === undefined ? items : [...items, el('li', {}, `Note: ${warning}.`)];
+}
+
+/**
+ * Lists the limits that have denied a customer recently.
+ * @param {import('../../../../accounts/search/search-schema.ts').SearchMatch} match
+ */
+export function denialItems({ denials = [] }) {
+  return denials.map(({ limit, count: requests, firstAt, lastAt, lastAddress }) => {
+    const last = `at ${utcText(lastAt)} from ${lastAddress}`;
+    const times = requests === 1 ? last : `first at ${utcText(firstAt)}, last ${last}`;
+    return el('li', {}, `Denied by ${limit}: ${plural(requests, 'request')}, ${times}`);
+  });
 }
 
 /** @param {UsedCounter} counter */

@@ -5,7 +5,7 @@ import { byId, el, Rows, setText } from './dom.js';
 import { count, isBudget, money, planText, withDistinctLabels } from './format.js';
 import { remainderText, totalsText } from './limit-totals.js';
 import { limitAddress } from './navigation.js';
-import { banText, longestBanOf } from './throttled.js';
+import { banText, cutText, longestBanOf } from './throttled.js';
 import { UpstreamTimes } from './upstream-time.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
@@ -169,7 +169,9 @@ export class BusiestClients {
       .toSorted((a, b) => b.requested.requests - a.requested.requests);
     byId('busiest').hidden = clients.length === 0;
     byId('no-busiest').hidden = clients.length > 0;
-    this.#rows.show(clients.slice(0, ROWS_OF_ALL_LIMITS));
+    const shown = clients.slice(0, ROWS_OF_ALL_LIMITS);
+    this.#rows.show(shown);
+    setText(byId('busiest-cut'), cutText(shown.length, clients.length, limits, 'requested'));
   }
 }
 

@@ -12,6 +12,7 @@ import { byId, setText } from './dom.js';
 import { explainBox } from './explain.js';
 import { Fleet } from './fleet.js';
 import { Instances } from './instances.js';
+import { setKnownLimits } from './known-limits.js';
 import { Latency } from './latency.js';
 import { LatencyChart } from './latency-chart.js';
 import { OpenLimit } from './limit.js';
@@ -96,6 +97,7 @@ async function update() {
     // This page may not understand the data of another version.
     if (last !== undefined && last.version !== snapshot.version) location.reload();
     setServerTime(snapshot.at);
+    setKnownLimits(snapshot.limits);
     last = snapshot;
     lastLimit = limit;
   } catch (reason) {

@@ -1,6 +1,6 @@
 /** The form in the dialog of a client that gives it another rate, by an override of its key. */
 import { callApi } from './api.js';
-import { byId, setText } from './dom.js';
+import { byId, setDefault, setText } from './dom.js';
 import { ratesText, untilText } from './format.js';
 import { expiryAfter } from './server-clock.js';
 
@@ -59,7 +59,7 @@ export class OwnRate {
         const { warning } = /** @type {Outcome} */ (await callApi(path, undefined, 'DELETE'));
         // The user may have opened another key in the meantime.
         if (path === this.#path) {
-          this.#rate.value = '';
+          this.#form.reset();
           this.#rate.focus();
         }
         return { result: `Removed the override of ${name}.`, warning };
@@ -76,6 +76,7 @@ export class OwnRate {
     this.#isConcurrency = max !== undefined;
 
     this.#path = '';
+    this.#rate.defaultValue = '';
     this.#form.reset();
     this.#rate.placeholder = this.#isConcurrency ? String(max) : rates.join(', ');
     setText(byId('rate-label'), this.#isConcurrency ? 'Requests in flight' : 'Rate');
@@ -99,7 +100,7 @@ export class OwnRate {
     const current = counters.flatMap(
       ({ policy, limit }) => (this.#isConcurrency ? limit : policy?.split(' ')[0]) ?? [],
     );
-    if (this.#rate.value === '') this.#rate.value = current.join(', ');
+    setDefault(this.#rate, current.join(', '));
   }
 
   /** @throws Error if a maximum is no positive whole number */

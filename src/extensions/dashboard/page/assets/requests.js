@@ -1,4 +1,4 @@
-/** Successful, throttled and failed requests of the last 15 minutes. */
+/** Successful, throttled, blocked and failed requests of the last 15 minutes. */
 import { TimeChart } from './chart.js';
 import { scopeNote } from './coverage.js';
 import { byId, setText } from './dom.js';
@@ -16,6 +16,7 @@ export class Requests {
     series: [
       { label: 'successful', color: 'successful' },
       { label: 'throttled', color: 'throttled', showsShare: true },
+      { label: 'blocked', color: 'blocked', showsShare: true, isRare: true },
       { label: 'failed', color: 'failed', showsShare: true },
     ],
     format: amount,
@@ -33,8 +34,8 @@ export class Requests {
     this.#chart.show({
       at,
       stepSeconds: history.stepSeconds,
-      values: [history.successful, history.throttled, history.failed],
-      lastMinute: [perSecond.successful, perSecond.throttled, perSecond.failed],
+      values: [history.successful, history.throttled, history.blocked, history.failed],
+      lastMinute: [perSecond.successful, perSecond.throttled, perSecond.blocked, perSecond.failed],
     });
     setText(byId('requests-scope'), scopeNote(snapshot));
     byId('requests-stopped').hidden = snapshot.fleet === undefined;

@@ -3,7 +3,7 @@ import { KeyButton } from './client.js';
 import { byId, el, Rows, setText } from './dom.js';
 import { listed, plural } from './format.js';
 import { deniedShareOf, isShadow } from './shadow-share.js';
-import { deniedBy, identityOfDenied, limitText } from './throttled.js';
+import { cutText, deniedBy, identityOfDenied, limitText } from './throttled.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 
@@ -46,8 +46,9 @@ export class ShadowClients {
     }
 
     this.#panel.hidden = clients.length === 0 && notes.length === 0;
-    this.#rows.show(clients.slice(0, ROWS));
-    setText(this.#note, notes.join(' '));
+    const shown = clients.slice(0, ROWS);
+    this.#rows.show(shown);
+    setText(this.#note, [cutText(shown.length, clients.length, limits), ...notes].join(' ').trim());
   }
 }
 

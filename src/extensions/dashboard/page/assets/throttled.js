@@ -2,7 +2,7 @@
 import { isGlobalKey, KeyButton } from './client.js';
 import { addUp, groupByClient, identityOf } from './client-totals.js';
 import { byId, el, Rows, setText } from './dom.js';
-import { listed, planText, plural, span, timeOf, withDistinctLabels } from './format.js';
+import { listed, planText, plural, span, sumOf, timeOf, withDistinctLabels } from './format.js';
 
 /** @typedef {import('../../snapshot/snapshot-schema.ts').Snapshot} Snapshot */
 /** @typedef {import('../../snapshot/snapshot-schema.ts').SnapshotLimit} Limit */
@@ -51,11 +51,16 @@ export class Throttled {
   /** @param {Snapshot} snapshot */
   show(snapshot) {
     const { limits, at } = snapshot;
-    const { clients, shared } = deniedBy(limits.filter(({ mode }) => mode === 'enforce'));
+    const enforced = limits.filter(({ mode }) => mode === 'enforce');
+    const { clients, shared } = deniedBy(enforced);
     const otherBanned = clients.slice(ROWS).filter(({ denied }) => longestBanOf(denied));
     const shown = [...clients.slice(0, ROWS), ...otherBanned.slice(0, EXTRA_ROWS_FOR_BANS)];
     this.#rows.show(shown.map((client) => ({ ...client, at })));
-    const notes = [...shared.map(sharedText), noteOf(snapshot, clients.length + shared.length > 0)];
+    const notes = [
+      cutText(shown.length, clients.length, enforced),
+      ...shared.map(sharedText),
+      noteOf(snapshot, clients.length + shared.length > 0),
+    ];
     setText(this.#none, notes.join(' ').trim());
   }
 }
@@ -75,6 +80,22 @@ export function deniedBy(limits) {
     .map((denied) => ({ denied, ...addUp(denied) }))
     .toSorted((a, b) => b.requests - a.requests);
   return { clients, shared };
+}
+
+/**
+ * Says that a list of clients is cut, by the page or already in the snapshot. The text is empty if
+ * the list is complete.
+ * @param {number} shown the number of rows
+ * @param {number} known the number of clients in the snapshot
+ * @param {readonly Limit[]} limits whose clients the list has
+ * @param {'denied' | 'requested'} [list]
+ */
+export function cutText(shown, known, limits, list = 'denied') {
+  const lacksKeys = limits.some(
+    ({ top, totals }) => top && totals && totals[list] > sumOf(top[list].map(({ count }) => count)),
+  );
+  if (shown === 0 || (shown === known && !lacksKeys)) return '';
+  return `Only the top ${plural(shown, 'client is', 'clients are')} listed. sluice top shows more.`;
 }
 
 /**

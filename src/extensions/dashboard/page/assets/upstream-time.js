@@ -36,10 +36,11 @@ export class UpstreamTimes {
     () => new TimeRow(),
     ({ limit, entry }) => `${limit.name} ${entry.key}`,
   );
+  #title = th('');
   element = el(
     'table',
     { class: 'keys upstream-time' },
-    el('thead', {}, el('tr', {}, th('Most upstream time'), th('Time'))),
+    el('thead', {}, el('tr', {}, this.#title, th('Time'))),
     this.#body,
   );
 
@@ -49,6 +50,7 @@ export class UpstreamTimes {
     const mostMs = Math.max(1, ...entries.map(({ count }) => count));
     this.element.hidden = entries.length === 0;
     const shown = withDistinctLabels(entries).slice(0, ROWS);
+    setText(this.#title, `Most upstream time${entries.length > ROWS ? ` (top ${ROWS})` : ''}`);
     this.#rows.show(shown.map((entry) => ({ limit, entry, mostMs })));
   }
 }
