@@ -8,6 +8,8 @@
 const FORMULA_START = /^(?='*(?:[\t\r\n]|\s*[=+\-@＝＋－＠]))|(?<=;)(?='*[ "]*[=+\-@])/g;
 /** Matches the apostrophes that were inserted at {@link FORMULA_START}. */
 const FORMULA_GUARD = /^'(?='*(?:[\t\r\n]|\s*[=+\-@＝＋－＠]))|(?<=;)'(?='*[ "]*[=+\-@])/g;
+/** Matches a credit in dollars. It is no formula, and a spreadsheet must be able to add it. */
+const NEGATIVE_AMOUNT = /^-\d+\.\d{6}$/;
 /** Matches the control characters that are neither tabs nor line breaks. */
 const TERMINAL_CONTROLS = /[^\P{Cc}\t\r\n]/gu;
 
@@ -27,9 +29,8 @@ export function textAfterRoundTrip(text: string): string {
 }
 
 function csvCell(value: string | number): string {
-  const text =
-    typeof value === 'number' ? String(value) : withoutControls(value).replace(FORMULA_START, "'");
-  return `"${text.replaceAll('"', '""')}"`;
+  if (typeof value === 'number' || NEGATIVE_AMOUNT.test(value)) return `"${value}"`;
+  return `"${withoutControls(value).replace(FORMULA_START, "'").replaceAll('"', '""')}"`;
 }
 
 function withoutControls(text: string): string {

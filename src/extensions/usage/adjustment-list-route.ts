@@ -137,12 +137,7 @@ async function* asJson(pages: Pages): AsyncGenerator<string> {
 
 async function* asCsv(pages: Pages, isMoney: boolean): AsyncGenerator<string> {
   const columns = isMoney ? COLUMNS_OF_BUDGET : COLUMNS;
-  const lineOf = (row: AdjustmentRow): string => {
-    // As a string, the amount of a credit would get the apostrophe that disarms a formula.
-    const cells = { ...row, amount: Number(row.amount) };
-    return csvLine(columns.map((column) => cells[column] ?? ''));
-  };
-
+  const lineOf = (row: AdjustmentRow): string => csvLine(columns.map((name) => row[name] ?? ''));
   yield `${columns.join(',')}\r\n`;
   for await (const rows of pages) yield rows.map(lineOf).join('');
 }

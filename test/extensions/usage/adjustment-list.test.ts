@@ -106,7 +106,7 @@ describe('sluice usage adjustments', () => {
     assert.deepEqual((await shop.run('--csv')).stdout.split('\r\n'), [
       'key,label,id,units,at,reason,to,amount,currency',
       `"acme","ACME Corp","'=1+1","-1500000","2026-12-01T00:00:00.000Z","'@a ""b""\n\ufffd[2J",` +
-        '"2027-01-01T00:00:00.000Z","-1.5","USD"',
+        '"2027-01-01T00:00:00.000Z","-1.500000","USD"',
       '',
     ]);
     const { stdout } = await shop.run('');

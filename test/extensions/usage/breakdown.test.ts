@@ -45,6 +45,14 @@ describe('a breakdown', () => {
     assert.match(String(lines[2]), /,"\(other\)","","","-25"$/);
   });
 
+  it('has a credit in dollars as a number in the CSV, so that a spreadsheet adds it', async () => {
+    await using shop = await startShop({ rate: '$50/1mo', cost: 'llm-price' });
+    await shop.use([used('a', 2_000_000)]);
+    const adjustments = [{ client: 'customer:team=acme', units: '-$1.50', id: 't', reason: 'r' }];
+    assert.equal((await shop.post('adjustments', { adjustments })).status, 200);
+    assert.match(String((await shop.csv('by=day'))[2]), /,"-1\.500000",/);
+  });
+
   it('takes a bounded number of customers, and still has all days', async () => {
     await using shop = await startShop();
     const large = Array.from({ length: 1_100 }, (_, i) => used(`c${i}`, 1));
