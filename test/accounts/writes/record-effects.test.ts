@@ -75,7 +75,7 @@ describe('a change that can never have an effect is refused', () => {
     const changesOf = (expires: string): Change[] => [
       ...changesOfCustomer({ expires }),
       put('blocked', '192.0.2.7', { expires }),
-      put('exempt', '192.0.2.7', { expires }),
+      put('exempt', '192.0.2.8', { expires }),
       override('api', 'secret', { ...UNLIMITED, expires }),
     ];
 
@@ -105,8 +105,8 @@ describe('a change that can never have an effect is refused', () => {
     const changesOf = (key: string): Change[] => [
       put('customers', key),
       importOf({ [key]: {} }),
-      put('blocked', `header:x-api-key=${key}`),
       put('exempt', `header:x-api-key=${key}`),
+      put('blocked', `header:x-api-key=${key}`),
       override('api', key),
     ];
 
@@ -239,7 +239,7 @@ describe('a change is stored with a warning', () => {
 
     await assertAccepted(instance, [
       put('blocked', 'header:x-internal=yes'),
-      put('exempt', 'header:x-internal=yes'),
+      put('exempt', 'header:x-internal=no'),
       put('customers', 'ip=192.0.2.7', { label: 'Office' }),
       put('customers', 'secret', { firstDay: 15, team: 'acme' }),
     ]);
