@@ -172,7 +172,8 @@ function describeDropped({ limit, from, to, units, currency }: Dropped): string 
   return (
     `up to ${formatUnits(units, currency !== undefined)} of ${limit} from ${from} to ${to} may ` +
     'have been dropped: the backup and the target may share units, so each key has got the ' +
-    'higher count (check the access log, and add missing units with sluice usage adjust)'
+    'higher count (this is only an upper bound, and nothing may be missing; add units with ' +
+    'sluice usage adjust only where the access log has more)'
   );
 }
 

@@ -74,8 +74,9 @@ export async function listUsageCommand(
   const span = spanOf(list.gaps);
   if (span === undefined) return 0;
   printError(
-    `the period is incomplete: usage may be missing ${span} (add what is missing with ` +
-      'sluice usage adjust, and then run sluice usage acknowledge for this limit and period)',
+    `the period is incomplete: usage may be missing ${span} (if Redis has lost data, first ` +
+      'restore your backup; add what is still missing with sluice usage adjust, and then run ' +
+      'sluice usage acknowledge for this limit and period)',
   );
   return 1;
 }
@@ -149,7 +150,7 @@ async function findKey(admin: AdminListener, limit: string, client: string): Pro
   const response = await callAdmin(admin, `${usagePath(limit)}/search`, options);
   const { key, team } = response as { readonly key: string; readonly team?: string };
   if (team !== undefined && team !== client && key !== client) {
-    printError(`this is the usage of the whole team ${team} (usage list --by customer splits it)`);
+    printError(`this is the usage of the whole team ${team}, with all its keys`);
   }
   return key;
 }

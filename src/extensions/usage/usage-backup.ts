@@ -253,8 +253,25 @@ export class UsageBackup implements BackupPart {
 
   async finish(restore: Restore): Promise<Partial<RestoreReport>> {
     const report = await this.#markGap(restore);
+    const warnings = await this.#warnOfLaterCharges(restore);
     await this.#markRestoring(FINISHED);
-    return report;
+    return { ...report, warnings };
+  }
+
+  /** An operator may have replaced lost usage by adjustments, which only the operator can tell. */
+  async #warnOfLaterCharges({ createdAt }: Restore): Promise<string[]> {
+    const isLaterCharge = ({ units, at, period }: Adjustment): boolean =>
+      units > 0 && at > createdAt && periodOf(period).start < createdAt;
+    for await (const page of this.#usage.ledger.pages()) {
+      const charge = page.find(isLaterCharge);
+      if (charge === undefined) continue;
+      return [
+        `adjustments since the backup have added units, such as ${charge.id} of ${charge.key} in ` +
+          `${totalNamed(charge.period).limit}; any that replaced lost usage now bill it twice ` +
+          '(review them with sluice usage adjustments, and take those back with a credit)',
+      ];
+    }
+    return [];
   }
 
   /** Each batch renews this mark, because a pause of the restore is reported like a crash. */

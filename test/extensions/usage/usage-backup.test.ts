@@ -70,6 +70,7 @@ function setUp() {
     restore({ entries, ...header }: Backup): Promise<Partial<RestoreReport>> {
       return withTime(part.restore(entries, { ...header, trafficStopped: false }));
     },
+    ledger: reader.ledger,
     /** Returns the units of each day. Together, they are the total. */
     async days(): Promise<Record<string, number>> {
       const totals = await itemsOf(reader.tables.read([[PERIOD]], 'key'));
@@ -92,6 +93,21 @@ async function afterLoss() {
   await shop.use(61, 'tue');
   return { shop, backup };
 }
+
+it('a restore warns of an adjustment that may have replaced the lost usage', async () => {
+  const { shop, backup } = await afterLoss();
+  const finish = async () => {
+    const { version, createdAt } = backup;
+    return (await shop.part.finish({ version, createdAt, trafficStopped: false })).warnings;
+  };
+  const adjustment = { period: PERIOD, key: 'acme', reason: 'r', at: shop.redis.clock.now() };
+  await shop.ledger.restore([{ ...adjustment, id: 'credit', units: -5 }]);
+  await shop.restore(backup);
+  assert.deepEqual(await finish(), []);
+
+  await shop.ledger.restore([{ ...adjustment, id: 'lost', units: 76 }]);
+  assert.match(String(await finish()), /such as lost of acme in monthly; .* now bill it twice/);
+});
 
 describe('a restore adds', () => {
   it('the units since the loss, once', async () => {

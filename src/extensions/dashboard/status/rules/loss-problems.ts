@@ -42,8 +42,9 @@ export function usageProblems({ usageGap }: SnapshotData): Problem[] {
     warn(
       'Usage for invoices may be missing',
       `The current or the last period may lack usage from ${from} to ${to}`,
-      'Before you send invoices, find the marked rows with sluice usage list, add what is ' +
-        'missing with sluice usage adjust, and run sluice usage acknowledge',
+      'If Redis has lost data, first restore your backup. Before you send invoices, find the ' +
+        'marked rows with sluice usage list, add what is missing with sluice usage adjust, and ' +
+        'run sluice usage acknowledge',
     ),
   ];
 }
