@@ -33,15 +33,7 @@ export function addUsage(program: Command, exit: Exit): void {
 
   subcommand('list', 'list what clients have used; exits with 1 if the period is incomplete')
     .argument('[client]', `${CLIENT_HELP} (default: all clients)`)
-    .addOption(
-      new Option('--by <rows>', 'a row for each key (default), or for each of its parts').choices([
-        'key',
-        'model',
-        'day',
-        'plan',
-        'customer',
-      ]),
-    )
+    .addOption(byOption())
     .addOption(currencyOption())
     .addOption(new Option('--csv', 'print CSV').conflicts('json'))
     .option('--json', 'print JSON')
@@ -87,6 +79,16 @@ export function addUsage(program: Command, exit: Exit): void {
       const { acknowledgeUsageCommand } = await import('./usage.ts');
       exit(await acknowledgeUsageCommand(flags));
     });
+}
+
+/** A second `--by` is refused, because Sluice stores no usage by day and customer together. */
+function byOption(): Option {
+  const description = 'a row for each key (default), or for each of its parts';
+  const option = new Option('--by <rows>', description);
+  const { parseArg } = option.choices(['key', 'model', 'day', 'plan', 'customer']);
+  return option.argParser((value, previous: string | undefined) =>
+    parseArg?.(single('--by')(value, previous), previous),
+  );
 }
 
 function currencyOption(): Option {

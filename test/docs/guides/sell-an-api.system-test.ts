@@ -288,7 +288,7 @@ it('a team that reaches 80% of its quota causes one email', async () => {
   requireServer('jq');
   await using shop = await startShop(readFinalFile(GUIDE).replace('rate: 1000/1mo', 'rate: 5/1mo'));
   const { app } = shop;
-  await register(app, 'abc', FREE);
+  await register(app, 'abc', { team: 'Müller AG' });
   await statusesOf(app, 'abc', 'abc', 'abc', 'abc');
   await eventually('the line is logged', () => app.stdout().includes('quota threshold'));
 
@@ -297,7 +297,7 @@ it('a team that reaches 80% of its quota causes one email', async () => {
   using shell = startShell();
   await shell.run(`mail() { cat; }; cat > all.log <<'END'\n${app.stdout()}\nEND`);
   const emails = await shell.run(recipe.replace(/^tail [^|]+/, 'cat all.log '));
-  assert.equal(emails.trim(), 'acme has used 80% of the quota monthly');
+  assert.equal(emails.trim(), 'Müller AG has used 80% of the quota monthly');
 });
 
 it('the monthly quota resets on the day of its calendar, also when clocks change', async () => {

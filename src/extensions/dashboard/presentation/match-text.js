@@ -63,9 +63,15 @@ export function rotationText({ rotation, oldKeys }) {
 /**
  * Says when a registered customer was last used, to the minute. It never says "never", because
  * Sluice knows only the time in which it has been watching.
- * @param {Pick<Match, 'lastUsedAt' | 'watchedSince' | 'unusedSince'>} customer
+ * @param {Pick<Match, 'lastUsedAt' | 'watchedSince' | 'unusedSince' | 'oldKeys'>} customer
  */
-export function lastUseText({ lastUsedAt, watchedSince, unusedSince }) {
+export function lastUseText(customer) {
+  // Beside the note on the old key, an unused new key would make the old key look idle.
+  return timesOfUse(customer) + (customer.oldKeys === undefined ? '' : ' (the new key only)');
+}
+
+/** @param {Pick<Match, 'lastUsedAt' | 'watchedSince' | 'unusedSince'>} customer */
+function timesOfUse({ lastUsedAt, watchedSince, unusedSince }) {
   /** @param {string} time */
   const minuteOf = (time) => time.replace(/:\d\d\.\d+Z$/, 'Z');
   if (unusedSince !== undefined) return `not since ${minuteOf(unusedSince)}`;
