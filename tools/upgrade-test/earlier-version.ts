@@ -1,8 +1,9 @@
 /** Unpacks an earlier version of Sluice from Git, so that it can run next to this version. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync, symlinkSync } from 'node:fs';
+import { globSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { BACKUP_VERSION } from '../../src/accounts/backup/backup-format.ts';
 
 const ROOT = join(import.meta.dirname, '../..');
 
@@ -62,6 +63,13 @@ export function unpackVersion(ref: string, folder: string): readonly string[] {
 /** Returns whether the sources in `folder` can form one fleet of peers with this version. */
 export function hasSameMessageFormat(folder: string): boolean {
   return messageFormatOf(folder) === messageFormatOf(ROOT);
+}
+
+/** Returns whether the sources in `folder` can restore a backup of this version. */
+export function hasSameBackupFormat(folder: string): boolean {
+  const [path] = globSync('src/*/backup/backup-format.ts', { cwd: folder });
+  const source = path === undefined ? '' : readFileSync(join(folder, path), 'utf8');
+  return source.includes(`BACKUP_VERSION = ${BACKUP_VERSION};`);
 }
 
 function messageFormatOf(folder: string): string {

@@ -35,6 +35,7 @@ import { MID_MONTH } from '../../test/support/time/endless-window.ts';
 import { eventually } from '../../test/support/time/eventually.ts';
 import {
   contentsKnownTo,
+  hasSameBackupFormat,
   hasSameMessageFormat,
   isCommit,
   unpackVersion,
@@ -352,6 +353,8 @@ describe(`an upgrade from ${ref} and its rollback`, () => {
     for (const part of partsOf(sample)) {
       const contents = part.contents.filter(({ name }) => known.has(`${part.name}/${name}`));
       if (contents.length === 0) continue;
+      // A new format of backups has its step for a rollback in UPGRADING.md.
+      if (part.isBackup && !hasSameBackupFormat(folder.path)) continue;
       await t.test(part.name, () => checkPart(sample, { ...part, contents }, CHECKS[0], earlier));
     }
   });
