@@ -116,6 +116,7 @@ export class RequestReport {
       route: route?.name ?? '',
       outcome: this.#outcome(decision),
       status: this.status,
+      replaces429: decision?.response?.replaces429,
       method: request.method,
       host: request.host,
       path: request.spellings.match || loggedPath(received.target),

@@ -3,6 +3,7 @@
 import type { Static } from 'typebox';
 import { Type } from 'typebox';
 import type { AdminApp } from '../../admin/admin-server.ts';
+import { blockId } from '../../customers/client-id.ts';
 import { isKnownTeam } from '../../customers/known-clients.ts';
 import { isSameLabel } from '../../customers/records/labels.ts';
 import type { Customer } from '../../customers/records/record.ts';
@@ -12,6 +13,7 @@ import { rotationStateOf } from '../../customers/rotations.ts';
 import type { AccountState } from '../account-state.ts';
 import { CUSTOMER_READERS } from '../account-state.ts';
 import type { AccountsDeps } from '../accounts-deps.ts';
+import { blocksOf } from '../blocks/covering-blocks.ts';
 import type { LabelOptions } from '../names/resolve-name.ts';
 import { resolveName } from '../names/resolve-name.ts';
 import { RotationState } from '../rotation/rotation-schema.ts';
@@ -41,7 +43,13 @@ const CustomersQuery = Type.Object(
   closed,
 );
 const Page = Type.Object({
-  clients: Type.Array(Type.Object({ ...ListedCustomer.properties, ...LastUseSchema.properties })),
+  clients: Type.Array(
+    Type.Object({
+      ...ListedCustomer.properties,
+      ...LastUseSchema.properties,
+      blocked: Type.Optional(Type.Literal(true, { description: 'A block shuts the key out.' })),
+    }),
+  ),
   ...PageEnd.properties,
 });
 
@@ -97,9 +105,11 @@ export function customerListRoutes(app: AdminApp, deps: AccountsDeps): void {
         ? records.list('customer', after, PAGE_SIZE)
         : records.listTeam(team, after, PAGE_SIZE));
       const uses = await deps.lastUses?.read(page.map(({ client }) => client));
+      const inFile = new Set(deps.config().block.map(blockId));
       const clients = page.map(({ client, value }) => ({
         ...listed(client, value, records),
         ...uses?.get(client),
+        ...(blocksOf(client, deps, inFile).length > 0 && { blocked: true as const }),
       }));
       return { clients, next: page[PAGE_SIZE - 1]?.client };
     },

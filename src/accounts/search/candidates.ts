@@ -34,18 +34,20 @@ export function keyCandidate(key: string, limit: LimitConfig, state: AccountStat
  * are served while the labels are read.
  *
  * @param found the clients that have the whole label, which are left out
+ * @param among the IDs whose labels are compared, by default all
  */
 export async function partOfLabelCandidates(
   text: string,
   found: readonly Candidate[],
   { records, clock }: AccountState,
+  among: Iterable<string> = teamsAndCustomers(records),
 ): Promise<Candidate[]> {
   const wanted = folded(text);
   const fits = (id: string): boolean =>
     folded(labelOf(id, records) ?? '').includes(wanted) && !found.some((each) => each.id === id);
 
   const ids: string[] = [];
-  for await (const page of yieldingPages(clock, teamsAndCustomers(records), LABELS_PER_ITERATION)) {
+  for await (const page of yieldingPages(clock, among, LABELS_PER_ITERATION)) {
     ids.push(...page.filter(fits));
     if (ids.length > MAX_MATCHES) break;
   }

@@ -65,6 +65,8 @@ interface SearchOptions {
   readonly limit: string | undefined;
   /** The end of the override that the operator plans, in ISO 8601. */
   readonly until: string | undefined;
+  /** The IDs that are compared with the text instead of all records, where no index exists. */
+  readonly among?: readonly string[] | undefined;
 }
 
 /** A key on which `onFailure` or a substitute decides, because of the state of its Redis node. */
@@ -79,7 +81,7 @@ type History = Pick<SearchMatch, 'denials' | 'denialsUnknown'>;
 export class ClientSearch {
   readonly #deps: AccountsDeps;
   readonly #topKeys: TopKeySearch;
-  readonly #until: string | undefined;
+  readonly #options: SearchOptions;
   readonly #config: Config;
   readonly #limits: readonly LimitConfig[];
   /** The IDs of the clients that the configuration file blocks or exempts. */
@@ -91,10 +93,11 @@ export class ClientSearch {
   /** The top keys that the text means, as `limit key`. They exist, even without a counter. */
   readonly #inTop = new Set<string>();
 
-  constructor(deps: AccountsDeps, topKeys: TopKeySearch, { limit, until }: SearchOptions) {
+  constructor(deps: AccountsDeps, topKeys: TopKeySearch, options: SearchOptions) {
+    const { limit } = options;
     this.#deps = deps;
     this.#topKeys = topKeys;
-    this.#until = until;
+    this.#options = options;
     this.#config = deps.config();
     const all = [...this.#config.limits.values()];
     this.#limits = all.filter(({ name }) => limit === undefined || name === limit);
@@ -110,9 +113,10 @@ export class ClientSearch {
   /** Returns the clients that match a text, which must not be empty. */
   async find(text: string): Promise<SearchResult> {
     const { records } = this.#deps;
+    const { among } = this.#options;
     const { named, byValue, byLabel: whole } = resolveName(text, LABELS, this.#deps);
     const isId = named !== undefined && text.includes('=');
-    const parts = isId ? [] : await partOfLabelCandidates(text, whole, this.#deps);
+    const parts = isId ? [] : await partOfLabelCandidates(text, whole, this.#deps, among);
     const byLabel = [...whole, ...parts];
 
     // An ID or a hash is not compared with the top keys, because a client could send a key that is
@@ -162,7 +166,7 @@ export class ClientSearch {
     const prefix = hashPrefixIn(text);
     if (prefix === undefined) return [];
 
-    const recorded = await recordsWithHash(prefix, this.#deps);
+    const recorded = await recordsWithHash(prefix, this.#deps, this.#options.among);
     const inTop = await this.#topCandidates(await this.#topKeys.withHash(prefix));
     const candidates = distinct([...recorded, ...inTop]).slice(0, MAX_MATCHES + 1);
     const described = await Promise.all(
@@ -464,7 +468,7 @@ export class ClientSearch {
     // A missing record could be an override without an end.
     const refusal = records.awaitsFirstSync
       ? LACKS_RECORDS
-      : whyNotChangeable(lookup, override, this.#until);
+      : whyNotChangeable(lookup, override, this.#options.until);
     return {
       limit: limit.name,
       key,

@@ -11,7 +11,7 @@ import type { AccountsDeps } from '../accounts-deps.ts';
 import type { TopKeySearch } from './client-search.ts';
 import { ClientSearch } from './client-search.ts';
 import type { SearchMatch, SearchResult } from './search-schema.ts';
-import { SearchResultSchema } from './search-schema.ts';
+import { MAX_MATCHES, SearchResultSchema } from './search-schema.ts';
 
 const Search = Type.Object(
   {
@@ -29,6 +29,14 @@ const Search = Type.Object(
           'Selects exactly this key of `limit`, as `GET /v1/top` lists it. `text` then only ' +
           'serves to learn more about the key, if it is the plain value behind its hash.',
         maxLength: 8192,
+      }),
+    ),
+    among: Type.Optional(
+      Type.Array(Type.String({ maxLength: 8192 }), {
+        description:
+          'The clients of an earlier result. A part of a label or a shortened hash is then ' +
+          'compared with these instead of all records, so that repeating the search is cheap.',
+        maxItems: MAX_MATCHES,
       }),
     ),
     until: Type.Optional(
@@ -57,7 +65,7 @@ export function searchRoutes(app: AdminApp, deps: AccountsDeps, topKeys: TopKeyS
       },
     },
     async ({ body }) => {
-      const { limit, key, until } = body;
+      const { limit, key, among, until } = body;
       const text = body.text.trim();
       if (text === '') throw invalid('text is empty');
       if (limit !== undefined && !deps.config().limits.has(limit)) {
@@ -68,7 +76,7 @@ export function searchRoutes(app: AdminApp, deps: AccountsDeps, topKeys: TopKeyS
         throw invalid('key has an unpaired surrogate', 'copy the key from GET /v1/top');
       }
 
-      const search = new ClientSearch(deps, topKeys, { limit, until });
+      const search = new ClientSearch(deps, topKeys, { limit, among, until });
       const result = await (key === undefined ? search.find(text) : search.findKey(key, text));
       return withLastUses(result, deps);
     },

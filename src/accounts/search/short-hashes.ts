@@ -27,10 +27,13 @@ export function hashPrefixIn(text: string): string | undefined {
 }
 
 /** Returns the clients that have a record and such a hash, at most one more than a search lists. */
-export async function recordsWithHash(prefix: string, state: AccountState): Promise<Candidate[]> {
-  const { records, clock } = state;
+export async function recordsWithHash(
+  prefix: string,
+  state: AccountState,
+  among: Iterable<string> = recordedIds(state.records),
+): Promise<Candidate[]> {
   const found: Candidate[] = [];
-  for await (const page of yieldingPages(clock, recordedIds(records), IDS_PER_ITERATION)) {
+  for await (const page of yieldingPages(state.clock, among, IDS_PER_ITERATION)) {
     const ids = page.filter((id) => id.includes(prefix));
     found.push(...ids.flatMap((id) => namedCandidate(id, state) ?? []));
     if (found.length > MAX_MATCHES) break;

@@ -58,7 +58,7 @@ export function denialLines({ denials, denialsUnknown }: SearchMatch): string[] 
   }
   if (denials === undefined) return [];
 
-  const caveat = 'a flood or an outage of Redis can leave gaps, which only the log fills';
+  const caveat = 'a flood, an outage or a loss of data can leave gaps, which only the log fills';
   if (denials.length === 0) {
     return [`no denials recorded in the last ${DENIAL_RETENTION_HOURS} hours (${caveat})`];
   }

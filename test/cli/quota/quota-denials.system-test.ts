@@ -58,7 +58,7 @@ describe('sluice quota', () => {
     assert.deepEqual(shown.stdout.replaceAll(TIME, 'TIME').split('\n').slice(2), [
       'denied by per-address: 5 requests, first at TIME, last at TIME from 127.0.0.1',
       'there may have been more denials ' +
-        '(a flood or an outage of Redis can leave gaps, which only the log fills)',
+        '(a flood, an outage or a loss of data can leave gaps, which only the log fills)',
       'per-address: counts by IP address, and can also throttle this client ' +
         '(to see the quota of its address, run: sluice quota 127.0.0.1 --limit per-address)',
       '',

@@ -1,4 +1,5 @@
 /** The phrases with which the page and `sluice quota` describe a client that a search has found. */
+import { withLiteralStars, withPlainPaths, withPlainTeams } from './format.js';
 
 /** @typedef {import('../../../accounts/search/search-schema.ts').SearchMatch} Match */
 
@@ -29,6 +30,25 @@ export function matchedByText(match) {
  */
 export function labelOfMatch(match) {
   return isTeam(match) ? match.team?.label : match.customer?.label;
+}
+
+/**
+ * Returns the ID of a client for display.
+ * @param {Match} match
+ */
+export function idOfMatch({ client: id, teamName }) {
+  if (teamName !== undefined) return `customer:team=${teamName}`;
+  return withLiteralStars(withPlainTeams(id));
+}
+
+/**
+ * Returns the label of a client, or else the name of a team, or else an ID.
+ * @param {Match} match
+ */
+export function nameOfMatch(match) {
+  const { teamName } = match;
+  const unlabeled = teamName === undefined ? withPlainPaths(idOfMatch(match)) : `team ${teamName}`;
+  return labelOfMatch(match) ?? unlabeled;
 }
 
 /**

@@ -102,6 +102,7 @@ describe('changes on the dashboard', () => {
     await shows(page, '#client-key', /^(?!.*blocked).*5 of 5 left/);
     await callAdmin(app, 'PUT', '/v1/exempt/header:x-api-key=ada', {});
     await shows(page, '#client-key', /This client is exempt/);
+    await page.keyboard.press('Escape');
     await shows(page, '#search-matches', /exempt from all limits/);
     assert.deepEqual(
       errors.filter((error) => !error.includes('ERR_FAILED')),

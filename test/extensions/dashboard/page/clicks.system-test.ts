@@ -165,8 +165,8 @@ describe('clicks and keys on the dashboard', () => {
     await page.press('#client-reset', 'Enter');
     await shows(page, '#client-result', /^Reset/);
     await callAdmin(app, 'PUT', '/v1/customers/ada', { label: 'Ada' });
-    await shows(page, '#search-matches', /^Ada/);
     await page.keyboard.press('Escape');
+    await shows(page, '#search-matches', /^Ada/);
     assert.equal(await page.evaluate('document.activeElement.ariaLabel'), 'Details… Ada in api');
   });
 });

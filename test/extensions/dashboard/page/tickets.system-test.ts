@@ -62,7 +62,11 @@ describe('a ticket on the dashboard', () => {
     });
     const { page, errors } = watched;
     await search(page, TEAM);
-    await shows(page, '.usage', /^Usage of the team Smith, Jones: 5 units .* adjustments of -4\./);
+    await shows(
+      page,
+      '.usage',
+      /^Usage of the team Smith, Jones in monthly: 5 units .* adjustments of -4\./,
+    );
     await shows(page, '.by-day', new RegExp(` 9 Busiest day: ${day} .* \\(other\\): -4,`));
     await shows(page, '.by-key', /^Key Used <i>CI 7 Shop 2 \(other\): -4,/);
     await shows(page, '.team-keys', /^Key Last used <i>CI .*\d\dZ Shop .*\d\dZ$/);
@@ -103,7 +107,73 @@ describe('a ticket on the dashboard', () => {
     await page.locator('.more button').evaluate((button) => {
       for (let i = 0; i < 10; i++) button.click();
     });
-    await shows(page, '.more', /^Only 1,010 of 1,050 keys are listed\./);
+    await shows(page, '.more', /^Only 1,000 of more than 1,000 keys are listed\. Search for/);
+    assert.equal(await page.isVisible('.more button'), false);
+
+    // So many keys are not read again after 11 seconds, as those of a small team are.
+    let reads = 0;
+    page.on('request', (each) => {
+      if (each.url().includes('/v1/customers')) reads++;
+    });
+    await page.evaluate(`{
+      const now = performance.now.bind(performance);
+      performance.now = () => now() + 11_000;
+    }; undefined`);
+    for (let i = 0; i < 2; i++) await page.waitForResponse('**/v1/search');
+    assert.equal(reads, 0);
+  });
+
+  it('lets a slow search finish, and then compares only the labels of its result', async () => {
+    await using app = await startInProcess(withLimit());
+    await callAdmin(app, 'PUT', '/v1/customers/ada', { label: 'Ada Lovelace' });
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
+    const { page } = watched;
+    const slow = Promise.withResolvers<void>();
+    let searches = 0;
+    await page.route('**/v1/search', async (route) => {
+      searches++;
+      await slow.promise;
+      await route.continue();
+    });
+
+    await search(page, 'love');
+    // Three snapshots take longer than the pause between two refreshes.
+    for (let i = 0; i < 3; i++) await page.waitForResponse('**/v1/snapshot*');
+    assert.equal(searches, 1);
+    slow.resolve();
+    await shows(page, '#search-matches', /^Ada Lovelace .* 5 of 5 left/);
+
+    await callAdmin(app, 'PUT', '/v1/customers/bob', { label: 'Bob Glover' });
+    await send(app, 'ada');
+    await shows(page, '#search-matches', /^Ada Lovelace .* a part of the label .* 4 of 5 left/);
+    await shows(page, '#search-summary', /^1 client matches/);
+    await search(page, 'love');
+    await shows(page, '#search-summary', /^2 clients match/);
+  });
+
+  it("shows a key's own limits in the dialog of its team's quota", async () => {
+    const limits = {
+      'by-key': { key: API_KEY, rate: '1/1h' },
+      'by-team': { key: 'customer:team', rate: '9/1h' },
+      'by-method': { key: [API_KEY, 'method'], rate: '9/1h' },
+    };
+    const routes = [{ respond: {}, limits: Object.keys(limits) }];
+    await using app = await startInProcess({ customers: API_KEY, routes, limits });
+    await callAdmin(app, 'PUT', '/v1/customers/ada', { label: 'Ada', team: TEAM });
+    await send(app, 'ada', 2);
+    await using watched = await openPage(browser, `${app.adminUrl}/#/clients`);
+    const { page } = watched;
+
+    await search(page, 'Ada');
+    await page.click('[aria-label="Details… Ada in by-team"]');
+    await shows(page, '#client-others', /^Also throttled by by-key.* Not shown: by-method \(it/);
+  });
+
+  it('counts the 403 of a limit with this response status as throttled', async () => {
+    await using app = await startInProcess(withLimit({ rate: '1/1h', response: { status: 403 } }));
+    await using watched = await openPage(browser, app.adminUrl);
+    assert.equal(await send(app, 'ada', 9), 403);
+    await shows(watched.page, '#status', /Throttling \d+% of requests/);
   });
 
   it('blocks and unblocks a team that no limit counts, and names it without escapes', async () => {
@@ -116,6 +186,7 @@ describe('a ticket on the dashboard', () => {
 
     await search(page, team);
     await page.click('[aria-label="Block… Tokyo"]');
+    assert.equal(await page.isVisible('[data-list=exempt]'), false);
     await page.keyboard.type('unpaid');
     await page.press('[data-list=blocked]', 'Enter');
     await shows(page, '#change', /^Saved the block of Tokyo \(customer:team=チーム, Inc\), until/);
@@ -125,6 +196,7 @@ describe('a ticket on the dashboard', () => {
     await shows(page, '#status', /Blocking 100% of requests/);
     assert.doesNotMatch(await textOf(page, 'body'), /%E3|%2C/);
 
+    await shows(page, '.team-keys', /Ada blocked/);
     await page.click('.team-keys .key');
     await page.click('[aria-label="Details… Ada in api"]');
     await shows(page, '#client .blocks', /^The team of this client is blocked .* Unblock team$/);
@@ -179,16 +251,22 @@ describe('a ticket on the dashboard', () => {
 
     redis.freeze();
     await shows(page, '#client-quota', /its store is unreachable/);
-    await shows(page, '#search-error', /the store of api is unreachable/);
     redis.thaw();
     await shows(page, '#client-quota', /^5 of 5 left/);
     await send(app, 'ada');
     await shows(page, '#client-quota', /^4 of 5 left/);
-    await shows(page, '#search-matches', /4 of 5 left/);
-    await shows(page, '#search-error', /^$/);
-
+    for (let i = 0; i < 2; i++) await page.waitForResponse('**/v1/snapshot*');
     assert.equal(await page.evaluate('document.activeElement.id'), 'c-rate');
     assert.equal((await page.inputValue('#c-rate')) + (await page.inputValue('#c-client')), '');
+
+    // The result pauses while the dialog covers it.
+    assert.match(await textOf(page, '#search-matches'), /5 of 5 left/);
+    redis.freeze();
+    await page.keyboard.press('Escape');
+    await shows(page, '#search-error', /the store of api is unreachable/);
+    redis.thaw();
+    await shows(page, '#search-matches', /4 of 5 left/);
+    await shows(page, '#search-error', /^$/);
   });
 
   it('does not call an instance unreachable that waits for Redis', async () => {

@@ -11,15 +11,9 @@ class Row {
   #text = el('p');
   #unblock = el('button', { type: 'button', class: 'small', 'data-change': '' });
   element = el('li', { class: 'head' }, this.#text, this.#unblock);
-  #run;
 
-  /** @param {RunChange} run */
-  constructor(run) {
-    this.#run = run;
-  }
-
-  /** @param {{ readonly block: Block, readonly match: Match }} item */
-  show({ block, match }) {
+  /** @param {{ readonly block: Block, readonly match: Match, readonly run: RunChange }} item */
+  show({ block, match, run }) {
     const { reason, expires, source, wide } = block;
     const { who, action } = wordsFor(block, match);
     const end = expires === undefined ? 'without an end' : untilText(expires);
@@ -33,7 +27,7 @@ class Row {
     this.#unblock.dataset['scope'] = wide ? 'all' : 'block';
     this.#unblock.ariaLabel = `${action} ${subject}`;
     this.#unblock.onclick = () =>
-      this.#run({ subject, send: () => removeEntry({ ...block, list: 'blocked' }) });
+      run({ subject, send: () => removeEntry({ ...block, list: 'blocked' }) });
   }
 }
 
@@ -58,19 +52,20 @@ function wordsFor({ client }, match) {
 /** The list of the blocks of one client. */
 export class Blocks {
   element = el('ul', { class: 'blocks' });
-  #rows;
+  #rows = new Rows(
+    this.element,
+    () => new Row(),
+    ({ block }) => `${block.source} ${block.client}`,
+  );
+  #run;
 
   /** @param {RunChange} run runs the removal of a block */
   constructor(run) {
-    this.#rows = new Rows(
-      this.element,
-      () => new Row(run),
-      ({ block }) => `${block.source} ${block.client}`,
-    );
+    this.#run = run;
   }
 
   /** @param {Match | undefined} match */
   show(match) {
-    this.#rows.show(match?.blocks?.map((block) => ({ block, match })) ?? []);
+    this.#rows.show(match?.blocks?.map((block) => ({ block, match, run: this.#run })) ?? []);
   }
 }

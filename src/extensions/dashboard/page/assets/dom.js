@@ -116,18 +116,13 @@ export class Rows {
   #keyOf;
   /** @type {Map<string, Row<Item>>} */
   #rows = new Map();
-  /** @type {Map<string, Row<Item>> | undefined} */
-  #removed;
 
   /**
    * @param {HTMLElement} parent the rows follow its other children
-   * @param {() => Row<Item>} create
+   * @param {(item: Item) => Row<Item>} create
    * @param {(item: Item) => string} keyOf identifies an item from one snapshot to the next
-   * @param {{ readonly reusesRows?: boolean }} [options] With `reusesRows`, an item that returns
-   *   before {@link clear} gets its old row, to which a dialog can then give the focus back.
    */
-  constructor(parent, create, keyOf, { reusesRows = false } = {}) {
-    if (reusesRows) this.#removed = new Map();
+  constructor(parent, create, keyOf) {
     this.#parent = parent;
     this.#create = create;
     this.#keyOf = keyOf;
@@ -142,25 +137,18 @@ export class Rows {
       // Two problems can have the same title, and a file can list a client twice.
       while (this.#rows.has(key)) key += '\n';
 
-      const row = previous.get(key) ?? this.#removed?.get(key) ?? this.#create();
+      const row = previous.get(key) ?? this.#create(item);
       previous.delete(key);
       this.#rows.set(key, row);
       row.show(item);
     }
 
-    for (const [key, row] of previous) {
+    for (const row of previous.values()) {
       if (hasFocus(row.element)) focusSectionOf(row.element);
       row.element.remove();
-      this.#removed?.set(key, row);
+      row.destroy?.();
     }
     this.#arrange([...this.#rows.values()].map(({ element }) => element));
-  }
-
-  /** Removes all rows, and destroys those that were kept for reuse. */
-  clear() {
-    this.show([]);
-    for (const row of this.#removed?.values() ?? []) row.destroy?.();
-    this.#removed?.clear();
   }
 
   /**

@@ -1,11 +1,11 @@
 /** Shows the response of `POST /v1/explain`, and the remaining quota of each key. */
 import { callApi, isInvalidRequest, messageOf } from './api.js';
-import { addView } from './changes.js';
 import { byId, el, setChildren, setText } from './dom.js';
-import { follow } from './following.js';
+import { FollowedView } from './following.js';
 import {
   count,
   isBudget,
+  listed,
   money,
   plural,
   secondsText,
@@ -72,6 +72,7 @@ import { serverTimeAfter } from './server-clock.js';
 
 const error = byId('x-error');
 const result = byId('explained');
+const view = new FollowedView(byId('explain'), load);
 
 /**
  * The request whose explanation is shown or awaited. The form may have been edited since.
@@ -89,15 +90,13 @@ export function explainBox() {
   form.addEventListener('keydown', (event) => {
     if (event.key === 'Enter' && (event.ctrlKey || event.metaKey)) void explain();
   });
-  addView(load);
-  follow(form, load);
 }
 
 async function explain() {
   setText(error, '');
   try {
     asked = question();
-    await load();
+    await view.load();
   } catch (reason) {
     asked = undefined;
     showError(reason);
@@ -312,6 +311,17 @@ export function denialItems({ denials = [] }) {
     const times = requests === 1 ? last : `first at ${utcText(firstAt)}, last ${last}`;
     return el('li', {}, `Denied by ${limit}: ${plural(requests, 'request')}, ${times}`);
   });
+}
+
+/**
+ * Names the limits that have no quota of a client, grouped by the reason.
+ * @param {readonly import('../../../../accounts/search/search-schema.ts').SkippedLimit[]} skipped
+ */
+export function skippedText(skipped) {
+  const groups = [...Map.groupBy(skipped, ({ reason }) => reason)].map(
+    ([reason, group]) => `${listed(group.map(({ limit }) => limit))} (${reason})`,
+  );
+  return groups.length === 0 ? '' : `Not shown: ${groups.join('; ')}`;
 }
 
 /** @param {UsedCounter} counter */

@@ -1,28 +1,56 @@
 /**
- * Keeps the views up to date that do not come from snapshots. Their requests reach Redis, so they
- * are rarer than snapshots, never overlap, and pause while nobody can see their result.
+ * Keeps the views up to date that do not come from snapshots. Their requests reach Redis, so their
+ * refreshes are rarer than snapshots, never overlap, and pause while nobody can see their result.
  */
+import { addView } from './changes.js';
 
 /** The pause between two refreshes of a quota. */
 const PAUSE_MS = 3_000;
-/** Usage and the keys of a team change slowly, and can have a thousand rows. */
+/** Usage and the keys of a team change slowly. */
 const DETAILS_PAUSE_MS = 10_000;
+/** Each row is a read in Redis, so a list of 1,000 keys is refreshed only every five minutes. */
+const PAUSE_PER_ROW_MS = 300;
 
-/**
- * Refreshes a view for as long as the page is open. The page calls it once for each view.
- * @param {HTMLElement} element is visible whenever the view is
- * @param {() => Promise<void>} refresh requests the state again, and shows its own errors
- */
-export function follow(element, refresh) {
-  const run = async () => {
-    const isLive = !document.hidden && !document.body.classList.contains('stale');
-    try {
-      if (isLive && element.checkVisibility()) await refresh();
-    } finally {
-      setTimeout(run, PAUSE_MS);
-    }
-  };
-  setTimeout(run, PAUSE_MS);
+/** A view that is refreshed periodically, after a change, and when a dialog uncovers it. */
+export class FollowedView {
+  #element;
+  #load;
+  /** @type {Promise<void> | undefined} */
+  #pending;
+
+  /**
+   * @param {HTMLElement} element is visible whenever the view is
+   * @param {() => Promise<void>} load requests and shows the state, or its error
+   */
+  constructor(element, load) {
+    this.#element = element;
+    this.#load = load;
+
+    const afterChange = async () => {
+      // A pending response may be older than the change.
+      await this.#pending;
+      await this.#refresh();
+    };
+    addView(afterChange);
+    document.addEventListener('close', afterChange, { capture: true });
+    setInterval(() => {
+      if (!document.hidden && !document.body.classList.contains('stale')) void this.#refresh();
+    }, PAUSE_MS);
+  }
+
+  /** Loads what the user has just asked for. The view ignores the response to an older question. */
+  async load() {
+    const pending = this.#load().catch(reportError);
+    this.#pending = pending;
+    await pending;
+    if (this.#pending === pending) this.#pending = undefined;
+  }
+
+  async #refresh() {
+    const isCovered = document.querySelector('dialog[open]')?.contains(this.#element) === false;
+    const isVisible = this.#element.checkVisibility() && !isCovered;
+    if (isVisible && this.#pending === undefined) await this.load();
+  }
 }
 
 /**
@@ -35,42 +63,30 @@ let queue = Promise.resolve();
 export class DetailsLoader {
   #element;
   #load;
-  /**
-   * When the last load ended, by `performance.now`.
-   * @type {number | undefined}
-   */
-  #loadedAt;
-  #waitingLoads = 0;
+  /** When the next load is due, by `performance.now`. No load is due while one is waiting. */
+  #dueAt = 0;
 
   /**
    * @param {HTMLElement} element shows the details
-   * @param {() => Promise<void>} load requests and shows the details, or its error
+   * @param {() => Promise<number>} load requests and shows the details, or its error. Returns the
+   *   number of keys that it has read.
    */
   constructor(element, load) {
     this.#element = element;
     this.#load = load;
   }
 
-  /** Loads the details for the first time, or again if they are old and in the window. */
+  /** Loads the details for the first time, or again if they are old. */
   loadIfDue() {
-    if (this.#waitingLoads > 0) return;
-
-    const { top, bottom } = this.#element.getBoundingClientRect();
-    const isInSight = bottom > 0 && top < innerHeight;
-    const loadedAt = this.#loadedAt;
-    const isDue = loadedAt === undefined || performance.now() - loadedAt >= DETAILS_PAUSE_MS;
-    if (isDue && (isInSight || loadedAt === undefined)) this.load();
+    if (performance.now() >= this.#dueAt) this.load();
   }
 
   /** Loads the details, unless their element has left the page before their turn. */
   load() {
-    this.#waitingLoads++;
-    queue = queue
-      .then(() => (this.#element.isConnected ? this.#load() : undefined))
-      .catch(reportError)
-      .finally(() => {
-        this.#waitingLoads--;
-        if (this.#element.isConnected) this.#loadedAt = performance.now();
-      });
+    this.#dueAt = Number.POSITIVE_INFINITY;
+    queue = queue.then(async () => {
+      const rows = this.#element.isConnected ? await this.#load().catch(reportError) : 0;
+      this.#dueAt = performance.now() + Math.max(DETAILS_PAUSE_MS, (rows ?? 0) * PAUSE_PER_ROW_MS);
+    });
   }
 }

@@ -25,11 +25,10 @@ class Row {
     el('th', { scope: 'row' }, el('div', { class: 'client' }, this.#button, this.#note), this.#bar),
     this.#text,
   );
-  #select;
 
-  /** @param {import('./match-card.js').Select} select */
+  /** @param {() => void} select shows the card of the key */
   constructor(select) {
-    this.#select = select;
+    this.#button.onclick = select;
   }
 
   /** @param {KeyRow} row */
@@ -37,7 +36,6 @@ class Row {
     const { key, text, note = '', share = 0 } = row;
     setText(this.#button, clientName(row));
     this.#button.title = key;
-    this.#button.onclick = () => this.#select(key);
     setText(this.#note, note);
     setText(this.#text, text);
     this.#bar.style.width = `${(100 * share).toFixed(1)}%`;
@@ -55,27 +53,25 @@ export class KeyTable {
   #all = [];
   #isComplete = true;
   /** How many rows the user wants to see. */
-  wantedRows = FIRST_ROWS;
+  #wantedRows = FIRST_ROWS;
   element;
 
   /**
    * @param {{ name: string, column: string }} table its class, and the title of its second column
    * @param {import('./match-card.js').Select} select
-   * @param {() => void} [loadMore] is called if the user wants more rows than have been loaded
    */
-  constructor({ name, column }, select, loadMore) {
+  constructor({ name, column }, select) {
     const head = el('thead', {}, el('tr', {}, th('Key'), th(column)));
     this.element = el('div', {}, el('table', { class: name }, head, this.#body), this.#more);
     this.element.hidden = true;
     this.#rows = new Rows(
       this.#body,
-      () => new Row(select),
+      ({ key }) => new Row(() => select(key)),
       ({ key }) => key,
     );
     this.#next.addEventListener('click', () => {
-      this.wantedRows += MORE_ROWS;
+      this.#wantedRows += MORE_ROWS;
       this.show(this.#all, this.#isComplete);
-      if (!this.#isComplete && this.wantedRows > this.#all.length) loadMore?.();
     });
   }
 
@@ -86,12 +82,15 @@ export class KeyTable {
   show(rows, isComplete) {
     this.#all = rows;
     this.#isComplete = isComplete;
-    const shown = rows.slice(0, this.wantedRows);
+    const shown = rows.slice(0, this.#wantedRows);
     this.#rows.show(withDistinctLabels(shown));
     this.element.hidden = rows.length === 0;
 
     const total = `${isComplete ? '' : 'more than '}${count(rows.length)}`;
-    this.#more.hidden = isComplete && shown.length === rows.length;
-    setText(this.#cut, `Only ${count(shown.length)} of ${total} keys are listed.`);
+    const showsAllRows = shown.length === rows.length;
+    const advice = showsAllRows ? ' Search for another key by its label.' : '';
+    this.#next.hidden = showsAllRows;
+    this.#more.hidden = isComplete && showsAllRows;
+    setText(this.#cut, `Only ${count(shown.length)} of ${total} keys are listed.${advice}`);
   }
 }

@@ -4,71 +4,28 @@
  */
 import { Blocks } from './blocks.js';
 import { runChange } from './changes.js';
-import { idOfMatch, nameOfMatch, openBlock, openQuota } from './client.js';
+import { openBlock, openQuota } from './client.js';
 import { el, Rows, setChildren, setText } from './dom.js';
-import { denialItems, quotaItems } from './explain.js';
-import { listed } from './format.js';
-import { lastUseText, matchedByText, planText, rotationText, teamText } from './match-text.js';
+import { denialItems, skippedText } from './explain.js';
+import {
+  idOfMatch,
+  lastUseText,
+  matchedByText,
+  nameOfMatch,
+  planText,
+  rotationText,
+  teamText,
+} from './match-text.js';
+import { QuotaRow } from './quota-row.js';
 import { TeamKeys } from './team-keys.js';
 import { Usage } from './usage.js';
 
 /** @typedef {import('../../../../admin/schemas.ts').LimitSummary} Limit */
 /** @typedef {import('../../../../accounts/search/search-schema.ts').SearchMatch} Match */
-/** @typedef {import('../../../../accounts/search/search-schema.ts').ClientQuota} Quota */
 /** @typedef {(client: string) => void} Select shows only the client with this ID */
 
 /** Matches the ID of one client, unlike a key with several parts or a hash without a source. */
 const ONE_CLIENT = /^(?!sha256=)[^,=]+=[^,]*$/;
-
-/** The state of a client in one limit, with its usage if the limit keeps a breakdown. */
-class QuotaSection {
-  #name = el('strong');
-  #notes = el('span');
-  #details = button('Details…');
-  #counters = el('ul', { class: 'counters' });
-  element = el(
-    'div',
-    { class: 'quota' },
-    el('div', { class: 'head' }, el('p', {}, this.#name, this.#notes), this.#details),
-    this.#counters,
-  );
-  /** @type {Usage | undefined} */
-  #usage;
-  #select;
-
-  /** @param {Select} select */
-  constructor(select) {
-    this.#select = select;
-  }
-
-  /** @param {{ match: Match, quota: Quota, limit: Limit, text: string }} item */
-  show({ match, quota, limit, text }) {
-    const notes = [
-      quota.plan && `plan ${quota.plan}`,
-      ['override', 'record'].includes(quota.origin) && 'override',
-      quota.sharedBy && `shared by its ${quota.sharedBy}`,
-      limit.mode === 'shadow' && 'shadow mode',
-      limit.sharing === 'local' && 'this instance only',
-    ];
-    setText(this.#name, limit.name);
-    setText(this.#notes, ['', ...notes.filter(Boolean)].join(' · '));
-    setChildren(this.#counters, quotaItems(quota, limit.mode));
-
-    this.#details.ariaLabel = `Details… ${nameOfMatch(match)} in ${limit.name}`;
-    this.#details.onclick = () => openQuota(match, quota, limit, text);
-
-    if (quota.hasBreakdown && this.#usage === undefined) {
-      const team = quota.sharedBy === 'team' ? match.customer?.team : match.teamName;
-      this.#usage = new Usage(quota, team, this.#select);
-      this.element.append(this.#usage.element);
-    }
-    this.#usage?.refresh();
-  }
-
-  destroy() {
-    this.#usage?.destroy();
-  }
-}
 
 /** The card of a client or a team. */
 export class MatchCard {
@@ -81,6 +38,7 @@ export class MatchCard {
   #blocks = new Blocks(runChange);
   #denials = el('div', { class: 'quota' });
   #quotas = el('div');
+  #usages = el('div');
   #skipped = el('p', { class: 'quota quiet' });
   element = el(
     'li',
@@ -96,9 +54,20 @@ export class MatchCard {
     this.#blocks.element,
     this.#denials,
     this.#quotas,
+    this.#usages,
     this.#skipped,
   );
-  #sections;
+  #quotaRows = new Rows(
+    this.#quotas,
+    () => new QuotaRow(),
+    ({ quota }) => quota.limit,
+  );
+  /** @type {Rows<import('./quota-row.js').Item>} */
+  #usageRows = new Rows(
+    this.#usages,
+    ({ match, quota }) => new Usage(match, quota, this.#select),
+    ({ quota }) => `${quota.limit} ${quota.key}`,
+  );
   /** @type {TeamKeys | undefined} */
   #keys;
   #select;
@@ -107,12 +76,6 @@ export class MatchCard {
   constructor(select) {
     this.#select = select;
     this.#block.dataset['scope'] = 'block';
-    this.#sections = new Rows(
-      this.#quotas,
-      () => new QuotaSection(select),
-      ({ quota }) => `${quota.limit} ${quota.key}`,
-      { reusesRows: true },
-    );
   }
 
   /** @param {{ match: Match, limits: readonly Limit[], text: string }} item */
@@ -127,16 +90,16 @@ export class MatchCard {
     this.#blocks.show(match);
     // The denials of a team are at its keys.
     setChildren(this.#denials, quotas && teamName === undefined ? denialsOf(match) : []);
-    setText(this.#skipped, skippedText(match));
+    setText(this.#skipped, skippedText(match.skipped ?? []));
 
-    // A breakdown is long, and would push the other quotas out of the window.
-    const ordered = quotas?.toSorted((a, b) => Number(!b.hasBreakdown) - Number(!a.hasBreakdown));
-    const sections = (ordered ?? []).flatMap((quota) => {
+    /** @type {import('./quota-row.js').Open} */
+    const open = (...item) => openQuota(...item, text);
+    const items = (quotas ?? []).map((quota) => {
       const limit = limits.find((each) => each.name === quota.limit);
-      // A reload can remove a limit between the two requests.
-      return limit === undefined ? [] : { match, quota, limit, text };
+      return { match, quota, limit, title: quota.limit, open };
     });
-    this.#sections.show(sections);
+    this.#quotaRows.show(items);
+    this.#usageRows.show(items.filter(({ quota }) => quota.hasBreakdown));
 
     if (quotas !== undefined && teamName !== undefined && this.#keys === undefined) {
       this.#keys = new TeamKeys(teamName, this.#select);
@@ -146,7 +109,7 @@ export class MatchCard {
   }
 
   destroy() {
-    this.#sections.clear();
+    this.#usageRows.show([]);
   }
 
   /**
@@ -200,22 +163,11 @@ function denialsOf(match) {
   }
 
   const caveat =
-    'A flood or an outage of Redis can leave gaps, which only the log fills. ' +
-    'Denials in shadow mode are only in the log.';
+    'A flood, an outage of Redis or a loss of its data can leave gaps, ' +
+    'which only the log fills. Denials in shadow mode are only in the log.';
   const items = denialItems(match);
   if (items.length === 0) return [quiet(`No denials recorded in the last 24 hours. ${caveat}`)];
 
   const title = el('p', {}, el('strong', {}, 'Recent denials'));
   return [title, el('ul', { class: 'counters' }, ...items), quiet(caveat)];
-}
-
-/**
- * Names the limits that have no quota of a client, grouped by the reason.
- * @param {Match} match
- */
-function skippedText({ skipped = [] }) {
-  const groups = [...Map.groupBy(skipped, ({ reason }) => reason)].map(
-    ([reason, group]) => `${listed(group.map(({ limit }) => limit))} (${reason})`,
-  );
-  return groups.length === 0 ? '' : `Not shown: ${groups.join('; ')}`;
 }

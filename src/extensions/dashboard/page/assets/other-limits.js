@@ -1,58 +1,30 @@
 /** The dialog of a client is about one limit. This part of it shows the others that throttle. */
-import { callApi, messageOf } from './api.js';
-import { el, Rows, setChildren, setText } from './dom.js';
-import { denialItems, quotaItems } from './explain.js';
+import { callApi } from './api.js';
+import { el, Rows, setChildren } from './dom.js';
+import { denialItems, skippedText } from './explain.js';
 import { limitNamed } from './known-limits.js';
+import { QuotaRow } from './quota-row.js';
 
-/** @typedef {import('../../snapshot/snapshot-schema.ts').SnapshotLimit} Limit */
 /** @typedef {import('../../../../accounts/search/search-schema.ts').SearchResult} SearchResult */
-/** @typedef {import('../../../../accounts/search/search-schema.ts').SearchMatch} Match */
 /** @typedef {import('../../../../accounts/search/search-schema.ts').ClientQuota} Quota */
-/** @typedef {(limit: Limit, quota: Quota, match: Match) => void} Open */
 
-class Row {
-  #title = el('strong');
-  #button = el('button', { type: 'button', class: 'small' }, 'Details…');
-  #counters = el('ul', { class: 'counters' });
-  element = el(
-    'div',
-    { class: 'quota' },
-    el('p', { class: 'head' }, this.#title, this.#button),
-    this.#counters,
-  );
-  #open;
-
-  /** @param {Open} open */
-  constructor(open) {
-    this.#open = open;
-  }
-
-  /** @param {{ readonly quota: Quota, readonly match: Match }} item */
-  show({ quota, match }) {
-    const limit = limitNamed(quota.limit);
-    const shared = quota.sharedBy ? `, shared by its ${quota.sharedBy}` : '';
-    setText(this.#title, `Also throttled by ${quota.limit}${shared}`);
-    setChildren(this.#counters, quotaItems(quota, 'enforce'));
-    this.#button.hidden = limit === undefined;
-    this.#button.ariaLabel = `Details… ${quota.limit}`;
-    this.#button.onclick = () => limit && this.#open(limit, quota, match);
-  }
-}
+const SEVERAL_PARTS = 'To see the limits that count by one part of this key, search for that part.';
 
 /** Lists the other limits that throttle a client, and the recent denials of a customer. */
 export class OtherLimits {
   #quotas = el('div');
   #notes = el('ul', { class: 'quota quiet' });
   element = el('div', { id: 'client-others' }, this.#quotas, this.#notes);
-  #rows;
+  #rows = new Rows(
+    this.#quotas,
+    () => new QuotaRow(),
+    ({ quota }) => quota.limit,
+  );
+  #open;
 
-  /** @param {Open} open shows the dialog for another limit */
+  /** @param {import('./quota-row.js').Open} open shows the dialog for another limit */
   constructor(open) {
-    this.#rows = new Rows(
-      this.#quotas,
-      () => new Row(open),
-      ({ quota }) => quota.limit,
-    );
+    this.#open = open;
   }
 
   clear() {
@@ -61,33 +33,29 @@ export class OtherLimits {
   }
 
   /**
-   * @param {Match | undefined} client
+   * @param {string} client the ID of the client
    * @param {string} shownLimit the name of the limit that the dialog is about
    * @param {() => boolean} isWanted whether the dialog still waits for this response
    */
   async load(client, shownLimit, isWanted) {
-    if (client === undefined) return;
+    const body = { text: client, among: [] };
+    const result = /** @type {SearchResult} */ (await callApi('/v1/search', body));
+    if (!isWanted()) return;
 
-    try {
-      const text = client.client;
-      const result = /** @type {SearchResult} */ (await callApi('/v1/search', { text }));
-      if (!isWanted()) return;
+    const found = result.matches.find((each) => each.client === client) ?? result.selected;
+    const match = found ?? { client, matchedBy: 'value' };
+    const { quotas = [], skipped = [] } = match;
+    const others = quotas.filter((quota) => quota.limit !== shownLimit && throttles(quota));
+    const items = others.map((quota) => {
+      const title = `Also throttled by ${quota.limit}`;
+      return { match, quota, limit: limitNamed(quota.limit), title, open: this.#open };
+    });
+    this.#rows.show(items);
 
-      const match = result.matches.find((each) => each.client === text) ?? client;
-      const others = match.quotas?.filter((each) => each.limit !== shownLimit) ?? [];
-      this.#rows.show(others.filter(throttles).map((quota) => ({ quota, match })));
-      const unknown = result.unavailable.map((name) => `The store of ${name} is unreachable.`);
-      setChildren(this.#notes, [...unknown.map(errorItem), ...denialItems(match)]);
-    } catch (reason) {
-      const text = `Other limits could not be read, because ${messageOf(reason)}.`;
-      if (isWanted()) setChildren(this.#notes, [errorItem(text)]);
-    }
+    const hasSeveralParts = (limitNamed(shownLimit)?.key.length ?? 1) > 1;
+    const gaps = hasSeveralParts ? SEVERAL_PARTS : skippedText(skipped);
+    setChildren(this.#notes, [...denialItems(match), ...(gaps === '' ? [] : [el('li', {}, gaps)])]);
   }
-}
-
-/** @param {string} text */
-function errorItem(text) {
-  return el('li', { class: 'error' }, text);
 }
 
 /**

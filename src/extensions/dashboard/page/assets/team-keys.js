@@ -1,4 +1,4 @@
-/** The keys of a team, from `GET /v1/customers`. */
+/** The keys of a team, from the first page of `GET /v1/customers`. */
 import { callApi, messageOf } from './api.js';
 import { el, setText } from './dom.js';
 import { DetailsLoader } from './following.js';
@@ -8,7 +8,8 @@ import { lastUseText, rotationText } from './match-text.js';
 
 /** @typedef {import('../../../../accounts/search/search-schema.ts').SearchMatch} Match */
 /** @typedef {import('../../../../accounts/customers/last-use-schema.ts').LastUse} LastUse */
-/** @typedef {Match['customer'] & Pick<Match, 'client' | 'rotation'> & LastUse} Customer */
+/** @typedef {Match['customer'] & Pick<Match, 'client' | 'rotation' | 'blocked'>} Listed */
+/** @typedef {Listed & LastUse} Customer */
 /** @typedef {{ readonly clients: readonly Customer[], readonly next?: string }} Page */
 
 const HINT = 'Select a key to see its quota and its denials.';
@@ -28,8 +29,7 @@ export class TeamKeys {
    */
   constructor(team, select) {
     this.#team = team;
-    const table = { name: 'team-keys', column: 'Last used' };
-    this.#table = new KeyTable(table, select, () => this.#loader.load());
+    this.#table = new KeyTable({ name: 'team-keys', column: 'Last used' }, select);
     this.element.append(this.#error, this.#table.element);
   }
 
@@ -39,28 +39,17 @@ export class TeamKeys {
 
   async #load() {
     try {
-      const { customers, isComplete } = await this.#read();
-      this.#table.show(customers.toSorted(byLabel).map(rowOf), isComplete);
-      setText(this.#note, customers.length === 0 ? 'This team has no keys.' : HINT);
+      const query = new URLSearchParams({ team: this.#team });
+      const { clients, next } = /** @type {Page} */ (await callApi(`/v1/customers?${query}`));
+      this.#table.show(clients.toSorted(byLabel).map(rowOf), next === undefined);
+      setText(this.#note, clients.length === 0 ? 'This team has no keys.' : HINT);
       setText(this.#error, '');
+      return clients.length;
     } catch (reason) {
       setText(this.#note, '');
       setText(this.#error, `The keys could not be read, because ${messageOf(reason)}.`);
+      return 0;
     }
-  }
-
-  /** Reads only as many pages as the user wants to see. */
-  async #read() {
-    /** @type {Customer[]} */
-    const customers = [];
-    const query = new URLSearchParams({ team: this.#team });
-    while (customers.length < this.#table.wantedRows) {
-      const { clients, next } = /** @type {Page} */ (await callApi(`/v1/customers?${query}`));
-      customers.push(...clients);
-      if (next === undefined) return { customers, isComplete: true };
-      query.set('after', next);
-    }
-    return { customers, isComplete: false };
   }
 }
 
@@ -81,8 +70,13 @@ function byLabel(a, b) {
  * @returns {import('./key-table.js').KeyRow}
  */
 function rowOf(customer) {
-  const { client, label, plan, expires } = customer;
-  const notes = [plan && `plan ${plan}`, expires && untilText(expires), rotationText(customer)];
+  const { client, label, plan, expires, blocked } = customer;
+  const notes = [
+    blocked && 'blocked',
+    plan && `plan ${plan}`,
+    expires && untilText(expires),
+    rotationText(customer),
+  ];
   const note = notes.filter(Boolean).join(' · ');
   return { key: client, ...(label && { label }), note, text: lastUseText(customer) };
 }

@@ -57,7 +57,7 @@ export class Usage {
   #otherDays = el('p', { class: 'quiet' });
   #otherKeys = el('p', { class: 'quiet remainder' });
   #cards = el('div', { class: 'cards', hidden: '' });
-  element = el('div', { class: 'usage' });
+  element = el('div', { class: 'quota usage' });
   #loader = new DetailsLoader(this.element, () => this.#load());
   #isMoney = false;
   #chart = new TimeChart({
@@ -75,13 +75,15 @@ export class Usage {
   #quota;
 
   /**
-   * @param {{ readonly limit: string, readonly key: string }} quota
-   * @param {string | undefined} team the name of the team, if the key is that of a team
+   * @param {import('./quota-row.js').Match} match
+   * @param {import('./quota-row.js').Quota} quota
    * @param {import('./match-card.js').Select} select
    */
-  constructor(quota, team, select) {
+  constructor(match, quota, select) {
     this.#quota = quota;
-    const title = el('strong', {}, team === undefined ? 'Usage' : `Usage of the team ${team}`);
+    const team = quota.sharedBy === 'team' ? match.customer?.team : match.teamName;
+    const owner = team === undefined ? '' : ` of the team ${team}`;
+    const title = el('strong', {}, `Usage${owner} in ${quota.limit}`);
     const head = el('p', { class: 'head' }, el('span', {}, title, this.#total), this.#period);
     this.element.append(head, this.#error, this.#notes, this.#cards);
 
@@ -103,7 +105,7 @@ export class Usage {
     this.#clear();
   }
 
-  refresh() {
+  show() {
     this.#loader.loadIfDue();
   }
 
@@ -124,18 +126,20 @@ export class Usage {
     try {
       const byDay = await this.#read(period, 'day');
       const byKey = this.#keys && (await this.#read(period, 'customer'));
-      if (period !== this.#period.value) return;
+      if (period !== this.#period.value) return 0;
 
       this.#isMoney = byDay.usage.some(({ currency }) => currency !== undefined);
       this.#showTotal(byDay);
       this.#showDays(byDay.usage);
       this.#showKeys(byKey?.usage ?? []);
       setText(this.#error, '');
+      return byKey?.usage.length ?? 0;
     } catch (reason) {
-      if (period !== this.#period.value) return;
+      if (period !== this.#period.value) return 0;
 
       if (this.#cards.hidden) setChildren(this.#notes, []);
       setText(this.#error, `The usage could not be read, because ${messageOf(reason)}.`);
+      return 0;
     }
   }
 
@@ -164,6 +168,7 @@ export class Usage {
     const facts = [
       first && `From ${utcText(first.from)} to ${utcText(first.to)}.`,
       adjusted !== 0 && `The total includes adjustments of ${this.#text(adjusted)}.`,
+      adjusted !== 0 && 'The command “sluice usage adjustments” lists their reasons.',
       estimated > 0 && `An additional ${this.#text(estimated)} is estimated.`,
       formerLimits && `Renamed or removed limits have more usage: ${formerLimits.join(', ')}.`,
     ];
@@ -182,19 +187,12 @@ export class Usage {
     const other = rows.find(({ day }) => day === OTHER);
     setText(this.#otherDays, this.#otherText(other, 'day'));
     this.#days.hidden = days.length === 0;
-    const cellsOf = (/** @type {Row} */ row) => [
-      el(
-        'th',
-        { scope: 'row' },
-        row.day ?? '',
-        el('p', { class: 'quiet' }, this.#estimateText(row)),
-      ),
-      el('td', {}, this.#text(row.units)),
-    ];
-    setChildren(
-      this.#dayRows,
-      days.map((row) => el('tr', {}, ...cellsOf(row))),
-    );
+    const rowOf = (/** @type {Row} */ row) => {
+      const estimate = el('p', { class: 'quiet' }, this.#estimateText(row));
+      const day = el('th', { scope: 'row' }, row.day ?? '', estimate);
+      return el('tr', {}, day, el('td', {}, this.#text(row.units)));
+    };
+    setChildren(this.#dayRows, days.map(rowOf));
 
     const [busiest] = days.toSorted(mostFirst);
     if (busiest === undefined) return;
