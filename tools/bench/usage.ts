@@ -29,7 +29,7 @@ const CUSTOMERS = 100_000;
 const TEAM_SIZE = 5;
 const DAYS = 100;
 /** Only one in this many teams is stored, and the memory is multiplied. */
-const SCALE = 50;
+const SCALE = 20;
 
 const ACTIVITIES: readonly Activity[] = [
   {
@@ -62,6 +62,8 @@ async function measure(activity: Activity, hasBreakdown: boolean) {
     Number(field.exec(await client.info(section))?.[1]);
   const usedMemory = () => readInfo('memory', /used_memory:(\d+)/);
 
+  // Redis allocates statistics for a command when it first runs.
+  await client.flushall();
   const addScript = loadScript('usage_add');
   await client.script('LOAD', addScript.source);
   const callTimes: number[] = [];
@@ -112,7 +114,7 @@ for (const activity of ACTIVITIES) {
   const { bytes, callTimes } = await measure(activity, true);
   const memory = [totals.bytes, bytes - totals.bytes].map((size) => `${Math.round(size / 1e6)} MB`);
   const times = [0.5, 0.99].map(
-    (share) => `${callTimes[Math.floor(callTimes.length * share)]?.toFixed(2)} ms`,
+    (share) => `${callTimes[Math.floor(callTimes.length * share)]?.toFixed(1)} ms`,
   );
   printRow([activity.name, ...memory, ...times]);
 }
