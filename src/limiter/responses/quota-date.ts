@@ -6,6 +6,8 @@ import type { AppliedLimit } from '../deciding/applied-limit.ts';
 import { MAX_WAIT_IN_MINUTES } from './throttled-response.ts';
 
 const MINUTE_MS = 60_000;
+/** For a wait up to this length, the minutes are more useful than a date. */
+export const MAX_UNDATED_WAIT_MS = MAX_WAIT_IN_MINUTES * MINUTE_MS;
 /** The clocks of a store and an instance differ by less, and the ends of two periods by more. */
 const MAX_SKEW_MS = 10 * MINUTE_MS;
 /** The clients of a time zone wait for the end of a day, of a week, or of one of 31 months. */
@@ -16,8 +18,7 @@ const dates = new BoundedCache<string, string>(MAX_DATES);
 
 /**
  * Returns when a denied client can retry, such as `2026-11-01 at 00:00 UTC+01:00`, in the time zone
- * of the quota. Returns undefined if the client waits for something other than a calendar quota, or
- * so briefly that the minutes are more useful.
+ * of the quota. Returns undefined if the client waits for something other than a calendar quota.
  *
  * @param waitMs the longest wait of the limits, which is also in `Retry-After`
  */
@@ -26,8 +27,6 @@ export function quotaDateOf(
   waitMs: number,
   clock: Clock,
 ): string | undefined {
-  if (waitMs <= MAX_WAIT_IN_MINUTES * MINUTE_MS) return undefined;
-
   for (const { demand, rates, isBanned, isPaused } of limits) {
     if (isBanned || isPaused || demand.limit.shadow) continue;
 
