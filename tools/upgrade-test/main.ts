@@ -351,8 +351,12 @@ describe(`an upgrade from ${ref} and its rollback`, () => {
     // The earlier version starts on all data, but cannot show the features that it lacks.
     const known = contentsKnownTo(ref);
     for (const part of partsOf(sample)) {
-      const contents = part.contents.filter(({ name }) => known.has(`${part.name}/${name}`));
-      if (contents.length === 0) continue;
+      const isKnown = ({ name }: { name: string }): boolean => known.has(`${part.name}/${name}`);
+      if (!part.contents.some(isKnown)) continue;
+      // All limits stay, because the usage of a missing limit would look like a rename.
+      const contents = part.contents.map((content) =>
+        isKnown(content) ? content : { ...content, check: async () => {} },
+      );
       // A new format of backups has its step for a rollback in UPGRADING.md.
       if (part.isBackup && !hasSameBackupFormat(folder.path)) continue;
       await t.test(part.name, () => checkPart(sample, { ...part, contents }, CHECKS[0], earlier));
