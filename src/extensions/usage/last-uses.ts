@@ -21,6 +21,7 @@ import type { Evidence } from '../../redis/loss-detection/loss-status.ts';
 import { lossStatusOf } from '../../redis/loss-detection/loss-status.ts';
 import { loadScript, runCall } from '../../redis/lua-script.ts';
 import { scanSet } from './set-scan.ts';
+import { inUtc } from './usage-list.ts';
 import type { UsageOptions } from './usage-losses.ts';
 
 type LastUsesOptions = Pick<
@@ -225,7 +226,6 @@ export class LastUses implements UseObserver {
 
   /** @param at the time of the last recorded use, or 0 */
   #useOf(client: string, at: number, since: number): LastUse {
-    const inUtc = (time: number): string => new Date(time).toISOString();
     if (at > 0) {
       const mayBeOutdated = since > at + PRECISION_MS;
       return { lastUsedAt: inUtc(at), ...(mayBeOutdated && { watchedSince: inUtc(since) }) };
