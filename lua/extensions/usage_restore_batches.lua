@@ -65,7 +65,7 @@ end
 
 list_set(units_key, period.name, period)
 if redis.call('ZCARD', units_key) == 0 then
-  -- As in usage_add.lua: without the numbers of batches, nobody knows what these sets contain.
+  -- As in usage_add.lua: without the numbers of batches, the content of these sets is unknown.
   redis.call('DEL', KEYS[4])
   redis.call('DEL', KEYS[5])
   redis.call('ZADD', units_key, period.now, 'process set began')

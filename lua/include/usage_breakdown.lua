@@ -11,7 +11,7 @@ local MAX_BREAKDOWN_MEMBERS = 1000
 -- The rest of the memory is left to counters and totals.
 local MAX_MEMORY_SHARE = 0.8
 
--- Without the permission for INFO, or without maxmemory, there is no bound to respect.
+-- Without the permission for INFO, or without maxmemory, Redis always counts as having room.
 local function has_room_for_breakdowns()
   local text = redis.pcall('INFO', 'memory')
   if type(text) ~= 'string' then

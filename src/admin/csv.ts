@@ -8,7 +8,7 @@
 const FORMULA_START = /^(?='*(?:[\t\r\n]|\s*[=+\-@＝＋－＠]))|(?<=;)(?='*[ "]*[=+\-@])/g;
 /** Matches the apostrophes that were inserted at {@link FORMULA_START}. */
 const FORMULA_GUARD = /^'(?='*(?:[\t\r\n]|\s*[=+\-@＝＋－＠]))|(?<=;)'(?='*[ "]*[=+\-@])/g;
-/** Matches a credit in dollars. It is no formula, and a spreadsheet must be able to add it. */
+/** Matches a credit in dollars. It is not a formula, and a spreadsheet must add it. */
 const NEGATIVE_AMOUNT = /^-\d+\.\d{6}$/;
 /** Matches the control characters that are neither tabs nor line breaks. */
 const TERMINAL_CONTROLS = /[^\P{Cc}\t\r\n]/gu;

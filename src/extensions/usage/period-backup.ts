@@ -3,7 +3,7 @@
  *
  * After a loss, Redis counts from zero, so the saved and the new units should be added. But
  * processes repeat their recent batches, which a backup may have too, and a backup may be restored
- * twice, or into the Redis that it came from. Times cannot tell these cases apart, because clocks
+ * twice, or into the Redis that it came from. Times cannot separate these cases, because clocks
  * differ, and a batch can arrive at any time. So a backup names the last batch of each process,
  * and a restore adds only if all batches that the target has counted are later ones. Otherwise, it
  * takes the higher count, and reports the most that this may have dropped.

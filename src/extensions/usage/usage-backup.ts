@@ -258,7 +258,7 @@ export class UsageBackup implements BackupPart {
     return { ...report, warnings };
   }
 
-  /** An operator may have replaced lost usage by adjustments, which only the operator can tell. */
+  /** Only the operator knows whether an adjustment since the backup has replaced lost usage. */
   async #warnOfLaterCharges({ createdAt }: Restore): Promise<string[]> {
     const isLaterCharge = ({ units, at, period }: Adjustment): boolean =>
       units > 0 && at > createdAt && periodOf(period).start < createdAt;

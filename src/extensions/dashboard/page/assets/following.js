@@ -1,6 +1,6 @@
 /**
  * Keeps the views up to date that do not come from snapshots. Their requests reach Redis, so their
- * refreshes are rarer than snapshots, never overlap, and pause while nobody can see their result.
+ * refreshes are rarer than snapshots, never overlap, and pause while their result is hidden.
  */
 import { addView } from './changes.js';
 
